@@ -115,12 +115,16 @@ pub(crate) async fn fingerprints(
     let mut all = vec![Fingerprint::Missing; paths.len()];
     for (volume, positions) in by_volume {
         let directory = volume_files::Directory::find(caller, volume, &query).await?;
+        let has_copies = !has_one_copy(&caller.service.local_snapshot().data, volume);
         let below = |at: &usize| VolumePath::split(paths[*at]).path.trim_end_matches('/');
         let longest = positions.iter().map(|at| below(at).len()).max();
         let count = ASKED_BYTES_MAX / longest.unwrap_or_default().max(1);
         for asked in positions.chunks(count.clamp(1, ASKED_PATHS_MAX)) {
             let names = asked.iter().map(|at| below(at).to_owned()).collect();
-            for (at, found) in asked.iter().zip(directory.fingerprints(names).await?) {
+            for (at, mut found) in asked.iter().zip(directory.fingerprints(names).await?) {
+                if has_copies && let Fingerprint::Found { digest, .. } = &mut found {
+                    *digest = study::without_identity(*digest);
+                }
                 all[*at] = found;
             }
         }

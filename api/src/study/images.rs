@@ -101,7 +101,7 @@ impl Images {
             if let Some(pin) = self.replaced.get(&name) {
                 let digests = [pin.digest, pin.id, pin.identity].into_iter().flatten();
                 let value = String::from_iter(digests.map(|digest| digest.to_string()));
-                recipe.add_program(format!("the update of {}", familiar(&name)), &value);
+                recipe.add_program(format!("a newer image of {}", familiar(&name)), &value);
             }
         }
     }

@@ -9,7 +9,7 @@ pub struct Key<'a> {
     pub row: Digest,
     /// Equal for equal recipes.
     pub recipe: usize,
-    /// The fingerprint of each input.
+    /// The fingerprint of each input. Its second half is zero if nothing identifies its files.
     pub inputs: &'a [Digest],
     /// For each result that it takes, a digest of the runs behind it.
     pub taken: &'a [Digest],
@@ -42,7 +42,13 @@ pub fn differences(
         (!has_row).then_some(Difference::Row),
         (new.recipe != old.recipe).then_some(Difference::Recipe),
     ];
-    let inputs = differing(new.inputs, old.inputs).map(Difference::Input);
+    let is_other = move |at: &usize| {
+        let known = old.inputs.get(*at);
+        known.is_none_or(|known| !is_same_input(new.inputs[*at], *known))
+    };
+    let inputs = (0..new.inputs.len())
+        .filter(is_other)
+        .map(Difference::Input);
     let taken = differing(new.taken, old.taken).map(Difference::Taken);
     let outcome = (outcome != Outcome::Succeeded).then_some(Difference::Outcome(outcome));
     whole
@@ -53,6 +59,32 @@ pub fn differences(
         .chain(outcome)
 }
 
+/// A fingerprint without the half that identifies its files, for copies that have different inodes.
+pub fn without_identity(mut fingerprint: Digest) -> Digest {
+    fingerprint[8..].fill(0);
+    fingerprint
+}
+
+/// The identities count only if both have one. A volume gains or loses them as nodes join.
+fn is_same_input(new: Digest, old: Digest) -> bool {
+    new == old || new == without_identity(old) || without_identity(new) == old
+}
+
 fn differing(new: &[Digest], old: &[Digest]) -> impl Iterator<Item = usize> {
     (0..new.len()).filter(|position| old.get(*position) != new.get(*position))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identity_counts_only_if_both_inputs_have_one() {
+        let input = |described: u128, identity: u128| (described << 64 | identity).to_be_bytes();
+        assert!(!is_same_input(input(1, 7), input(1, 8)));
+        assert!(!is_same_input(input(1, 0), input(2, 0)));
+        assert!(!is_same_input(input(1, 7), input(2, 7)));
+        assert!(is_same_input(input(1, 0), input(1, 8)));
+        assert!(is_same_input(input(1, 7), input(1, 0)));
+    }
 }

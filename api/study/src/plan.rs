@@ -9,7 +9,7 @@ use crate::rows::{self, NewRow, OldRow};
 use crate::{
     Declaration, Digest, File, Form, Keys, Order, Place, Reason, Step, Taken, Task, digest,
 };
-use crate::{Difference, Key, Outcome, Runs, differences};
+use crate::{Difference, Key, Outcome, Runs, differences, without_identity};
 
 /// The records of earlier versions that a study has. Those of the oldest are forgotten.
 const EARLIER_RECORDS_MAX: usize = 500_000;
@@ -129,9 +129,9 @@ impl<'a> Pass<'a> {
                     if found.recipe != recipe {
                         accepted.insert(found.recipe);
                     }
-                    // An input that is gone keeps the fingerprint that it had.
+                    // An input that is gone, or has no identity now, keeps the fingerprint that it had.
                     for (own, known) in record.inputs.iter_mut().zip(&found.inputs) {
-                        if *own == Digest::default() {
+                        if *own == Digest::default() || *own == without_identity(*known) {
                             *own = *known;
                         }
                     }

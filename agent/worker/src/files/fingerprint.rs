@@ -1,4 +1,4 @@
-//! Describes a path of a volume by the sizes and times of its files.
+//! Describes a path of a volume by the sizes, times and inodes of its files.
 
 use checksum::Sha256;
 use model::AttemptId;
@@ -15,8 +15,9 @@ pub(crate) const TEXT_CHARS_MAX: usize = 200;
 /// See [`model::files::fingerprint::Fingerprint::Found`].
 #[derive(Default)]
 pub(crate) struct Sum {
-    /// Does not depend on the order in which a directory lists its entries.
-    digests: u128,
+    /// Sums do not depend on the order in which a directory lists its entries.
+    descriptions: u64,
+    inodes: u64,
     pub(crate) changed_at: i64,
     pub(crate) has_entries: bool,
     pub(crate) outward_link: Option<String>,
@@ -43,7 +44,7 @@ impl AttemptDirs {
 
 impl Sum {
     pub(crate) fn digest(&self) -> [u8; 16] {
-        self.digests.to_be_bytes()
+        (u128::from(self.descriptions) << 64 | u128::from(self.inodes)).to_be_bytes()
     }
 
     pub(crate) fn add(&mut self, found: &Metadata<'_>) {
@@ -63,8 +64,14 @@ impl Sum {
             }
             _ => hash.update(b"\0"),
         }
-        let digest = hash.finalize().first_chunk().copied().unwrap_or_default();
-        self.digests = self.digests.wrapping_add(u128::from_be_bytes(digest));
+        self.descriptions = self.descriptions.wrapping_add(as_number(hash));
+        // Two samples from one archive can have the same size and time, and change their names.
+        if let (Kind::File, Some(inode)) = (found.kind, found.inode) {
+            let mut hash = Sha256::default();
+            hash.update(found.path);
+            hash.update(&inode.to_be_bytes());
+            self.inodes = self.inodes.wrapping_add(as_number(hash));
+        }
         self.changed_at = self.changed_at.max(found.changed_at);
         let mut parts = found.target.split(|byte| *byte == b'/');
         if found.target.starts_with(b"/") || parts.any(|part| part == b"..") {
@@ -72,4 +79,8 @@ impl Sum {
             self.outward_link = Some(format!("{path:.TEXT_CHARS_MAX$}"));
         }
     }
+}
+
+fn as_number(hash: Sha256) -> u64 {
+    u64::from_be_bytes(hash.finalize().first_chunk().copied().unwrap_or_default())
 }

@@ -253,9 +253,8 @@ impl<'a> Comparison<'a> {
                 format!("the file lacks {name} of task {lost}, and its rows have moved or changed")
             }
         };
-        Err(UsageError::new(message).hint(
-            "correct only the rows that run again, and leave all in place; or use goctl submit",
-        ))
+        Err(UsageError::new(message)
+            .hint("use --changed; or correct only the rows that run again, and leave all in place"))
     }
 
     /// True if the columns that are unchanged in these places tell the rows of each sample apart.

@@ -1,11 +1,11 @@
 //! Lists what a copy from a volume would take, without reading any file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::fs::{Stat, fstat, readlinkat};
+use rustix::fs::{Stat, fstat, fstatfs, readlinkat};
 
 use super::{MOUNT_CROSSING, Method, error_of};
 use crate::entry::size;
@@ -15,6 +15,14 @@ use crate::name::{RelativePath, truncated};
 use crate::openat::{O_PATH_FLAGS, READ_DIR_FLAGS, link_error, open_beneath, open_with_error};
 use crate::tree::Root;
 use crate::walk::{WalkEntry, WalkEvent, walk};
+
+/// FUSE, CIFS, SMB 2, FAT and exFAT may number a file anew whenever they look it up.
+const UNNUMBERED_FILE_SYSTEMS: [u32; 5] =
+    [0x6573_5546, 0xff53_4d42, 0xfe53_4d42, 0x4d44, 0x2011_bab0];
+
+/// For each device, whether the numbers of its files last.
+#[derive(Default)]
+struct Numbering(BTreeMap<u64, bool>);
 
 /// A file, directory or link.
 pub struct Metadata<'a> {
@@ -28,6 +36,8 @@ pub struct Metadata<'a> {
     pub modified: (i128, i128),
     /// When it was last written, renamed or otherwise changed, in nanoseconds. No user can set it.
     pub changed_at: i64,
+    /// Its inode number, if its file system keeps those.
+    pub inode: Option<u64>,
     /// The target of a link.
     pub target: Vec<u8>,
 }
@@ -42,12 +52,18 @@ impl Root {
         paths: &[String],
         add: impl Fn(&mut T, &Metadata<'_>) + Sync,
     ) -> Result<Vec<Result<T, PathError>>, PathError> {
-        let fold = |path: &String| {
-            let mut value = T::default();
-            self.visit(Path::new(path), &mut |found| add(&mut value, &found))?;
-            Ok(value)
-        };
-        self.as_user(|| Ok(paths.iter().map(fold).collect()))
+        self.as_user(|| {
+            let mut numbering = Numbering::default();
+            let fold = |path: &String| {
+                let mut value = T::default();
+                self.visit(Path::new(path), &mut |entry| {
+                    add(&mut value, &metadata(entry, &mut numbering)?);
+                    Ok(())
+                })?;
+                Ok(value)
+            };
+            Ok(paths.iter().map(fold).collect())
+        })
     }
 
     /// The newest change of this root, and of the folders above these paths. A folder cannot take
@@ -68,7 +84,11 @@ impl Root {
         self.as_user(|| Ok(folders.iter().filter_map(changed_at).max().unwrap_or(0)))
     }
 
-    fn visit(&self, top: &Path, visitor: &mut dyn FnMut(Metadata<'_>)) -> Result<(), PathError> {
+    fn visit(
+        &self,
+        top: &Path,
+        visitor: &mut dyn FnMut(&WalkEntry<'_>) -> Result<(), PathError>,
+    ) -> Result<(), PathError> {
         let from = RelativePath::parse(top.as_os_str().as_bytes())?;
         let fd = open_with_error(self.fd(), from, O_PATH_FLAGS, MOUNT_CROSSING)?;
         let stat = fstat(&fd).map_err(error_of("open", from.bytes()))?;
@@ -77,7 +97,7 @@ impl Root {
         if top.kind() == Kind::Link {
             return Err(link_error(from.truncated(), &top.fd));
         }
-        visitor(metadata(&top)?);
+        visitor(&top)?;
         if top.kind() != Kind::Directory {
             return Ok(());
         }
@@ -85,7 +105,7 @@ impl Root {
         let entries = entries.map_err(error_of("list", from.bytes()))?;
         let walked = walk(entries, &mut |event| match event {
             _ if Method::CopyComplete.leaves_out(event) => Ok(()),
-            WalkEvent::Entry(entry) => metadata(entry).map(&mut *visitor),
+            WalkEvent::Entry(entry) => visitor(entry),
             WalkEvent::Skipped(path, reason) => Err(PathError::System {
                 what: "examine",
                 path: truncated(path),
@@ -96,7 +116,20 @@ impl Root {
     }
 }
 
-fn metadata<'a>(entry: &WalkEntry<'a>) -> Result<Metadata<'a>, PathError> {
+impl Numbering {
+    fn inode(&mut self, entry: &WalkEntry<'_>) -> Option<u64> {
+        let is_lasting = self.0.entry(entry.stat.st_dev).or_insert_with(|| {
+            let kind = fstatfs(&entry.fd).map(|found| u32::try_from(found.f_type));
+            matches!(kind, Ok(Ok(kind)) if !UNNUMBERED_FILE_SYSTEMS.contains(&kind))
+        });
+        is_lasting.then_some(entry.stat.st_ino)
+    }
+}
+
+fn metadata<'a>(
+    entry: &WalkEntry<'a>,
+    numbering: &mut Numbering,
+) -> Result<Metadata<'a>, PathError> {
     let mut target = Vec::new();
     if entry.kind() == Kind::Link {
         let read = readlinkat(&entry.fd, "", Vec::new());
@@ -108,6 +141,7 @@ fn metadata<'a>(entry: &WalkEntry<'a>) -> Result<Metadata<'a>, PathError> {
         kind: entry.kind(),
         size: size(&entry.stat),
         modified: (entry.stat.st_mtime.into(), entry.stat.st_mtime_nsec.into()),
+        inode: numbering.inode(entry),
         target,
     })
 }
