@@ -140,10 +140,12 @@ pub fn run_in_place(request: &mut JobRequest, path: &str, warnings: &mut Vec<Str
         warnings.retain(|warning| !warning.contains(NO_INTERPRETER));
     }
     // The uploaded copy may keep line endings and a byte order mark that shells cannot read.
-    let is_usable = interpreter_of(path) == Some("python3")
-        || is_converted_to(Path::new(path), text)
-        || Path::new(path).is_file()
-            && std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes());
+    let is_utf8 = || std::fs::read_to_string(path).is_ok();
+    let is_usable =
+        interpreter_of(path) == Some("python3") && Path::new(path).is_file() && is_utf8()
+            || is_converted_to(Path::new(path), text)
+            || Path::new(path).is_file()
+                && std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes());
     let folder = Folder::for_job(&crate::upload::local_paths(request), &[]).unwrap_or_default();
     let name = folder
         .name_of(Path::new(path))

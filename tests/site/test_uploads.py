@@ -119,7 +119,8 @@ def test_download_keeps_local_edits_and_permissions(site, tmp_path):
     shutil.rmtree(own)
     assert tree(tmp_path) == {"key": b"secret", "code": b"new", "log": b"1\n2\n"}
     assert (tmp_path / "key").stat().st_mode & 0o777 == 0o600
-    assert site.request("head1", "alice", "POST", "/jobs", site.job(job)["spec"])[0] == 422
+    saved = site.job(job)["spec"] | {"annotations": {"godocker/incomplete": "see `request`"}}
+    assert site.request("head1", "alice", "POST", "/jobs", saved)[0] == 422
 
 
 def test_bad_folders_are_refused_before_a_job_exists(site, tmp_path):

@@ -16,16 +16,18 @@ use api_types::jobs::{Job, JobPage};
 use axum::response::Response;
 use bytes::Bytes;
 use model::JobRef;
+use model::files::kept::index::Omission;
 use model::files::record::{Extent, Position, RecordQuery, Tail};
 use model::jobs::index_set::IndexSet;
 use model::users::{Role, Scope};
 use results::read::{Audience, Reader, Request};
-use results::{Item, ReadError};
+use results::{Item, Kind, ReadError};
 
 use self::checksums::Checksums;
 use self::records::{Output, failure, require_version};
 use self::sweep::Sweep;
 use self::task_reader::{Sink, TaskReader, estimated_bytes};
+use super::source::NOT_KEPT_REVISION;
 use crate::backend::LogStream;
 use crate::front_end::extract::{JobIdPath, Query};
 use crate::jobs::record::AttemptInfo;
@@ -47,6 +49,8 @@ const LAST_LINES: Tail = Tail {
     bytes: 2 << 10,
 };
 const LAST_LINE_CHARS_MAX: usize = 300;
+/// The revision with which a request asks for the targets of links.
+const LINK_TARGETS_REVISION: u32 = 4;
 
 /// List the tasks of an array, by index or by a field.
 ///
@@ -235,8 +239,8 @@ fn started_attempt(sweep: &Sweep<'_>) -> Option<AttemptInfo> {
 /// that cannot be read have a record with the reason, and the others are delivered. If the record
 /// `end` is missing, resume at any head with `from_task`, `from_path` and `from_offset`.
 ///
-/// Without `only_names`, a link that leads out of `path` and stays in the working directory is
-/// replaced by its target.
+/// With `GoDocker-Revision: 4` and without `only_names`, a link that leads out of `path` and stays
+/// in the working directory is replaced by its target.
 #[utoipa::path(
     get, path = "/jobs/{id}/tasks/files", tag = "files",
     params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), TaskFilesQuery),
@@ -251,7 +255,8 @@ pub(crate) async fn read_task_files(
     let mut node_query = node_query(&query)?;
     if query.logs.is_none() {
         node_query.with_attributes = true;
-        node_query.follows_links = node_query.extent == Extent::Content;
+        node_query.follows_links =
+            node_query.extent == Extent::Content && caller.revision >= LINK_TARGETS_REVISION;
     }
     let permits = (
         caller.stream_permit()?,
@@ -336,7 +341,11 @@ async fn send_tasks(
     let mut reader = TaskReader::new(&caller, &snapshot, id, selection(&query), &sources).await?;
     reader.attempt = query.attempt;
     reader.has_details = query.logs.is_none();
-    let mut sink = Records { output, checksums };
+    let mut sink = Records {
+        output,
+        checksums,
+        names_script: caller.revision >= NOT_KEPT_REVISION,
+    };
     reader
         .send(query.path.unwrap_or_default(), node_query, &mut sink)
         .await?;
@@ -348,6 +357,8 @@ async fn send_tasks(
 struct Records {
     output: Output,
     checksums: Checksums,
+    /// True if the request accepts a record for a script that was not kept.
+    names_script: bool,
 }
 
 impl Sink for Records {
@@ -357,7 +368,9 @@ impl Sink for Records {
     }
 
     async fn put(&mut self, item: Item) -> Result<(), Error> {
-        self.checksums.write(&mut self.output, item).await;
+        if self.names_script || !matches!(item.kind, Kind::NotKept(Omission::Script, _)) {
+            self.checksums.write(&mut self.output, item).await;
+        }
         Ok(())
     }
 

@@ -34,7 +34,8 @@ pub const FOLLOW: &str = "GoDocker-Follow";
 pub const RELEASE: &str = "GoDocker-Release";
 
 /// Request header with the newest revision of the API that the client knows. A `PUT` clears no
-/// setting of a later one, and only revision 4 accepts an archive that lacks what was not kept.
+/// setting of a later one, and only revision 4 accepts an archive that lacks what was not kept, or
+/// the target of a link in its place.
 pub const REVISION: &str = "GoDocker-Revision";
 /// The value of [`REVISION`] in this release.
 pub const NEWEST_REVISION: &str = "4";

@@ -3,7 +3,7 @@
 use api_types::header;
 use reqwest::Response;
 
-use super::{Client, Request};
+use super::Client;
 use crate::error::{CliError, ErrorKind};
 
 const OWN: &str = env!("CARGO_PKG_VERSION");
@@ -13,20 +13,6 @@ impl Client {
     /// True if the head that has responded last runs an earlier release than goctl.
     pub fn has_older_head(&self) -> bool {
         self.has_older_head.get()
-    }
-
-    /// For a request that an earlier release could mistake for another.
-    ///
-    /// # Errors
-    /// Returns an error if the head runs such a release, or does not respond.
-    pub async fn require_current_head(&self) -> Result<(), CliError> {
-        self.execute(&Request::get("/cluster")).await?;
-        if self.has_older_head() {
-            return Err(
-                CliError::failed(format!("this needs a head of release {OWN}")).hint(REMEDY),
-            );
-        }
-        Ok(())
     }
 
     pub(super) fn note_release(&self, response: &Response) {

@@ -90,10 +90,15 @@ async fn request(
     let Some(user) = &named.user else {
         return Ok(Request::new(method, format!("{path}{suffix}")));
     };
+    let query = format!("?user={}", percent_encode(user));
     // A head that ignores the parameter would act on the caller's own schedule.
-    session.client()?.require_current_head().await?;
-    let user = percent_encode(user);
-    Ok(Request::new(method, format!("{path}{suffix}?user={user}")))
+    let show = Request::get(format!("{path}{query}"));
+    let found: Schedule = session.client()?.request_json(&show).await?;
+    if found.owner != *user {
+        let error = CliError::failed("this head shows only your own schedules");
+        return Err(error.hint("upgrade the heads"));
+    }
+    Ok(Request::new(method, format!("{path}{suffix}{query}")))
 }
 
 /// Creates a schedule, or changes what the command line names.

@@ -133,7 +133,8 @@ fn add_instances(
     path: &Path,
     shape: &Shape,
 ) -> Result<(), Box<dyn std::error::Error>> {
-    trace.add_instances(&std::fs::read_to_string(path)?, shape)?;
+    let bytes = std::fs::read(path)?;
+    trace.add_instances(&api_types::encoding::decode(&bytes).text, shape)?;
     if trace.has_peaks() {
         Ok(())
     } else {
