@@ -1,29 +1,37 @@
 //! Membership changes under load, and snapshots for heads that lag too far behind.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use model::store::ReplicatedStore;
 use model::{LogIndex, NodeId};
 use openraft::{ChangeMembers, EntryPayload, Membership};
+use tokio::time::Instant;
 
 use super::load::assert_jobs;
-use super::{Heads, Load, with_timeout};
+use super::{Heads, Load, TEST_TIMEOUT, with_timeout};
 use crate::error::RaftError;
 
 /// Changes the members to `voters` and `learners` through the current leader.
 async fn members(heads: &Heads, voters: &[u64], learners: &[u64]) {
-    for _ in 0..20 {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    loop {
         let leader = heads.handle(heads.leader().await);
         let (voters, learners) = (voters.iter().copied(), learners.iter().copied());
         let change = leader.reconcile_members(heads.all(voters), heads.all(learners));
-        match with_timeout(change).await {
-            Ok(()) => return,
-            Err(RaftError::NotLeader { .. } | RaftError::Membership { .. }) => {}
-            Err(RaftError::TimedOut("leadership transfer")) => {}
-            Err(error) => panic!("{error}"),
-        }
+        let Err(error) = with_timeout(change).await else {
+            return;
+        };
+        // An earlier change, or an election, is still under way.
+        let may_pass = matches!(
+            error,
+            RaftError::NotLeader { .. }
+                | RaftError::Membership { .. }
+                | RaftError::TimedOut("leadership transfer")
+        );
+        assert!(may_pass && Instant::now() < deadline, "{error}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("the membership change failed");
 }
 
 fn voters(heads: &Heads, node: u64) -> Vec<u64> {
