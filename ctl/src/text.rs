@@ -39,11 +39,12 @@ pub fn decode(path: &Path, bytes: &[u8], hint: &str) -> Result<String, CliError>
     if let Some(text) = encoding::decode(bytes).exact() {
         return Ok(text.into());
     }
+    let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
     if bytes.iter().any(is_binary) {
-        return Err(invalid("not a text file".into()).hint(hint));
+        let at = valid.find('\0').unwrap_or(valid.len());
+        return Err(invalid(format!("not a text file: see byte {at}")).hint(hint));
     }
-    let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let line = valid.split('\n').count();
     let error = invalid(format!("line {line} is not UTF-8, perhaps Windows-1252"));
     Err(error.hint("save the file as UTF-8, or use --each-row for a table"))

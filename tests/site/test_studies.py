@@ -272,7 +272,7 @@ def test_tag_that_moves_between_two_steps_counts_as_an_update(study):
     tag("new", "early:1")
     (study.raw / "go").touch()
     printed = run.communicate(timeout=60)[0]
-    assert run.returncode == 10, printed
+    assert run.returncode == 125 and "a newer image of early:1" in printed, printed
     assert study.update() == {"gate": set(), **ALL} and "old" not in study.report()
     assert study.update() == {}
 

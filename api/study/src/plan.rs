@@ -129,7 +129,7 @@ impl<'a> Pass<'a> {
                     if found.recipe != recipe {
                         accepted.insert(found.recipe);
                     }
-                    // An input that is gone, or has no identity now, keeps the fingerprint that it had.
+                    // An input that is gone, or has no identity now, keeps its fingerprint.
                     for (own, known) in record.inputs.iter_mut().zip(&found.inputs) {
                         if *own == Digest::default() || *own == without_identity(*known) {
                             *own = *known;

@@ -36,8 +36,8 @@ pub fn decode(bytes: &[u8]) -> Decoded<'_> {
 }
 
 impl<'a> Decoded<'a> {
-    /// The text, if nothing was replaced or guessed. A list of letters with zeros between them looks
-    /// like UTF-16.
+    /// The text, if nothing was replaced or guessed. A list of letters with zeros between them
+    /// looks like UTF-16.
     pub fn exact(self) -> Option<Cow<'a, str>> {
         (!self.has_errors && !self.is_guessed).then_some(self.text)
     }

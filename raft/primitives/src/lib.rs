@@ -1,4 +1,5 @@
-//! Units, limits, plain enums and the decoding of text, which the stored state, the REST API and its clients share.
+//! Units, limits, plain enums and the decoding of text, which the stored state, the REST API and
+//! its clients share.
 #![cfg_attr(not(feature = "schema"), no_std)]
 
 extern crate alloc;

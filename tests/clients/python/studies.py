@@ -5,8 +5,11 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any, TypeVar
 
 import godocker
+
+E = TypeVar("E", bound=Exception)
 
 
 def declare(script: str) -> None:
@@ -14,7 +17,7 @@ def declare(script: str) -> None:
     Path("-study.yaml").write_text(f"study: from-python\njobs: [{step}]")
 
 
-def raised(kind, file="-study.yaml", **options):
+def raised(kind: type[E], file: str = "-study.yaml", **options: Any) -> E:
     try:
         cluster.run_study(file, **options)
     except kind as error:

@@ -355,8 +355,8 @@ fn deserialize_entries<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<String>
     Ok(entries)
 }
 
-/// The annotation of a `spec` from which a head before release 0.5.0 has left out fields. Users have
-/// saved such copies. They would be another job, so they are not accepted.
+/// The annotation of a `spec` from which a head before release 0.5.0 has left out fields. Users
+/// have saved such copies. They would be another job, so they are not accepted.
 pub const INCOMPLETE: &str = "godocker/incomplete";
 /// Default CPU cores of a job.
 pub const DEFAULT_CPU: f64 = 1.0;

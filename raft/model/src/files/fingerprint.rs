@@ -10,8 +10,8 @@ pub enum Fingerprint {
     Missing,
     /// It exists.
     Found {
-        /// The first half is of all names, of the size and the time of each file, and of the targets
-        /// of links. The second is of the inodes of the files, or zero if those do not last.
+        /// The first half is of all names, of the size and the time of each file, and of the
+        /// targets of links. The second is of the inodes of the files, or zero if none lasts.
         digest: [u8; 16],
         /// The newest change of a file or folder in any way, in nanoseconds of its own clock.
         changed_at: i64,
