@@ -41,7 +41,7 @@ pub(super) struct OnVolumes {
     pub(super) files: usize,
     /// The newest change of a folder above any input, in nanoseconds.
     pub(super) folders_changed_at: i64,
-    /// When the newest version was made. Its plan has checked the runs that it has reused.
+    /// When the newest version was made. Each plan has checked the runs that it has reused.
     pub(super) planned_at: Timestamp,
 }
 
@@ -146,10 +146,12 @@ impl Outcomes {
             return Ok(false);
         }
         let state = caller.service.local_snapshot().data;
-        let current = keys.current_places();
+        let planned = keys.last_planned(inputs.planned_at.0);
         let is_unchecked = |place: Place| {
             self.jobs.get(&place.job).is_some_and(|job| {
-                let is_checked = job.submitted_at < inputs.planned_at && current.contains(&place);
+                let is_checked = planned
+                    .get(&place)
+                    .is_some_and(|at| job.submitted_at.0 < *at);
                 may_have_misread(job) && !is_checked
             })
         };

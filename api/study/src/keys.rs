@@ -102,10 +102,18 @@ impl Keys {
         jobs.filter(|job| *job != 0).collect()
     }
 
-    /// The runs of its newest version.
-    pub fn current_places(&self) -> BTreeSet<Place> {
-        let records = self.steps.keys().flat_map(|step| self.current(step));
-        records.map(|record| record.place).collect()
+    /// For each run, when the last version that has it was made. The newest is from `changed_at`.
+    pub fn last_planned(&self, changed_at: u64) -> BTreeMap<Place, u64> {
+        let mut times = BTreeMap::new();
+        // Within a step, the newest version comes first.
+        for record in self.steps.values().flatten() {
+            let at = match self.earlier.get(&record.version) {
+                _ if record.version == self.version => changed_at,
+                version => version.map_or(0, |version| version.changed_at),
+            };
+            times.entry(record.place).or_insert(at);
+        }
+        times
     }
 
     /// A version before the newest, unless it is forgotten.

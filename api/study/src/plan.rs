@@ -36,6 +36,8 @@ pub struct StepPlan {
     pub dropped: Vec<String>,
     /// The changes of its program that the user accepts.
     pub accepted: BTreeSet<String>,
+    /// The changed inputs that the user accepts.
+    pub accepted_inputs: BTreeSet<String>,
     /// The successful runs whose place its new tasks take.
     pub repeated: Vec<Place>,
     /// The unsuccessful runs with the key of a new task, each with the index of that task.
@@ -120,6 +122,7 @@ impl<'a> Pass<'a> {
         let mut verdicts = Vec::new();
         let mut records = Vec::new();
         let mut accepted = BTreeSet::new();
+        let mut accepted_inputs = BTreeSet::new();
         let mut repeated = Vec::new();
         let mut resumed = Vec::new();
         for (task, paired) in step.tasks.iter().zip(&earlier.paired) {
@@ -128,6 +131,9 @@ impl<'a> Pass<'a> {
                 Ok(found) => {
                     if found.recipe != recipe {
                         accepted.insert(found.recipe);
+                    }
+                    if step.accepts_files {
+                        accepted_inputs.extend(self.changed_inputs(task, &record, found));
                     }
                     // An input that is gone, or has no identity now, keeps its fingerprint.
                     for (own, known) in record.inputs.iter_mut().zip(&found.inputs) {
@@ -184,10 +190,23 @@ impl<'a> Pass<'a> {
             is_recorded,
             dropped,
             accepted: accepted.collect(),
+            accepted_inputs,
             repeated,
             resumed,
             mixed_folder,
         }
+    }
+
+    /// The paths of the inputs that exist, and differ from those of an earlier run.
+    fn changed_inputs(&self, task: &Task, new: &Record, old: &Record) -> Vec<String> {
+        let mut paths = Vec::new();
+        for difference in differences(new.as_key(), old.as_key(), Outcome::Succeeded) {
+            if let Difference::Input(position) = difference {
+                let file = &self.study.files[task.inputs[position]];
+                paths.extend(file.fingerprint.map(|_| file.path.clone()));
+            }
+        }
+        paths
     }
 
     fn is_recorded(&self, step: &Step, records: &[Record]) -> bool {

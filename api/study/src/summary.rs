@@ -41,6 +41,10 @@ pub fn summary(study: &Declaration, step: &Step, plan: &StepPlan, runs: &dyn Run
         let changes = Vec::from_iter(plan.accepted.iter().cloned());
         notes.push(format!("accepted: {}", changes.join(", ")));
     }
+    if !plan.accepted_inputs.is_empty() {
+        let paths = listed(&Vec::from_iter(plan.accepted_inputs.iter().cloned()));
+        notes.push(format!("accepted, although they have changed: {paths}"));
+    }
     if !archived.is_empty() {
         let paths = listed(&Vec::from_iter(archived));
         notes.push(format!(

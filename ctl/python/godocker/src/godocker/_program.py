@@ -63,10 +63,11 @@ def to_error(said: dict[str, Any], options: Collection[str]) -> Error:
 
     def renamed(text: str | None) -> str:
         def argument(found: re.Match[str]) -> str:
-            name = found[1].replace("-", "_")
+            name = (found[1] or "").replace("-", "_")
             return name if name in options else found[0]
 
-        return re.sub(r"--([a-z][a-z-]*)", argument, text or "")
+        # A command for the shell keeps its options.
+        return re.sub(r"`goctl [^`]*`|--([a-z][a-z-]*)", argument, text or "")
 
     message, field, hint = (renamed(said.get(key)) for key in ("message", "field", "hint"))
     if said["status"] and said["code"] not in LOCAL_ERRORS:

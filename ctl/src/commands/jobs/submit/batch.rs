@@ -206,6 +206,10 @@ fn load_script(
     let stdin = &mut std::io::empty();
     job_request::load_script(&path, &[], directives, stdin, warnings).map_err(|error| {
         let hint = "a script of one word is a file beside the batch; for a program use argv";
+        // The file exists if the error is about its content.
+        if Path::new(&path).is_file() {
+            return error.field(&field);
+        }
         error.field(&field).hint(hint)
     })
 }

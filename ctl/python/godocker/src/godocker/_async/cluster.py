@@ -143,13 +143,13 @@ class AsyncCluster:
             JobFailedError: for the first step that has not succeeded
         """
         options: dict[str, bool | list[str]] = {
-            "download": _texts(download),
-            "dry_run": dry_run,
-            "accept": _texts(accept),
-            "accept_inputs": _texts(accept_inputs),
-            "force": _texts(force),
-            "only": _texts(only),
-            "update": update,
+            "download": _texts("download", download),
+            "dry_run": bool(dry_run),
+            "accept": _texts("accept", accept),
+            "accept_inputs": _texts("accept_inputs", accept_inputs),
+            "force": _texts("force", force),
+            "only": _texts("only", only),
+            "update": bool(update),
         }
         outcome = await run_goctl(self._config, ["study", "run"], options, os.fspath(file))
         if outcome.document is None:
@@ -281,10 +281,12 @@ class AsyncCluster:
         return results
 
 
-def _texts(values: PathName | Iterable[PathName]) -> list[str]:
+def _texts(argument: str, values: PathName | Iterable[PathName]) -> list[str]:
     """Returns one name or path, or several, as a list."""
     if isinstance(values, str | os.PathLike):
         return [os.fspath(values)]
+    if not isinstance(values, Iterable):
+        raise TypeError(f"{argument} takes a name, or a list of names")
     return [os.fspath(value) for value in values]
 
 

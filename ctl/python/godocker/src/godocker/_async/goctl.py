@@ -73,7 +73,7 @@ async def _follow(process: subprocess.Popen[bytes], messages: IO[bytes]) -> dict
         for line in (line.decode(errors="replace") for line in lines):
             if line.startswith('{"error":'):
                 error = json.loads(line)["error"]
-            elif line.startswith("warning: "):
+            elif line.startswith(("warning: ", "missing: ")):
                 log.warning("%s", line.removeprefix("warning: "))
             else:
                 log.info("%s", line)
