@@ -10,6 +10,7 @@ pub(crate) mod finished_jobs;
 pub(crate) mod history;
 pub(crate) mod indexing;
 pub(crate) mod keys;
+mod large_jobs;
 pub(crate) mod load;
 pub(crate) mod segment;
 mod segment_layout;

@@ -23,7 +23,7 @@ use model::{JobId, State, TaskId, Timestamp};
 
 use super::keys::{self, IndexedField, SortKey};
 use super::segment::{MissingSegment, Record};
-use super::{StateView, segment_layout};
+use super::{StateView, large_jobs, segment_layout};
 use crate::database::{Cursor, Reader};
 use crate::error::io_error;
 use crate::limits;
@@ -42,7 +42,11 @@ pub(crate) fn job(view: &StateView, id: JobId) -> io::Result<Option<FinishedJob>
     }
     let (db, missing) = view.segments.database(view.catalog.open().number);
     db.read(|reader| {
-        let job = segment_layout::get(reader, &keys::finished_job(id))?;
+        let key = keys::finished_job(id);
+        let job = reader
+            .get(&key)?
+            .map(|bytes| large_jobs::decode(&key, bytes))
+            .transpose()?;
         match missing {
             Some(number) if job.is_none() && reader.get(&keys::purged_job(id))?.is_none() => {
                 Err(MissingSegment(number).into())
