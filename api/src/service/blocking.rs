@@ -13,3 +13,8 @@ pub(crate) async fn run_if<T: Send + 'static>(
     let result = tokio::task::spawn_blocking(work).await;
     result.map_err(|error| Error::internal(error.to_string()))
 }
+
+/// Frees a value with many parts on a blocking thread, so that no response waits for that.
+pub(crate) fn discard<T: Send + 'static>(value: T) {
+    drop(tokio::task::spawn_blocking(move || drop(value)));
+}

@@ -34,14 +34,9 @@ impl Draft {
     ) -> Result<Draft, Error> {
         let state = &snapshot.data;
         let old = state.study(caller.name(), name);
-        let keys = Arc::new(match old {
-            Some(old) => keys::read(caller, state, name, old).await?,
-            None => Keys::default(),
-        });
-        let mut jobs = keys.jobs();
-        jobs.extend(old.iter().flat_map(|it| &it.steps).map(|(_, job)| job.0));
-        let mut outcomes = Box::pin(Outcomes::read(caller, snapshot, jobs)).await?;
-        let images = Images::read(caller, snapshot, &keys, &outcomes, &request.images_of).await?;
+        let last_jobs = old.iter().flat_map(|it| &it.steps).map(|(_, job)| job.0);
+        let mut outcomes = Outcomes::default();
+        Box::pin(outcomes.add(caller, snapshot, last_jobs.collect())).await?;
         let mut written_until = BTreeMap::new();
         if let Some(old) = old {
             for (step, job) in &old.steps {
@@ -53,7 +48,17 @@ impl Draft {
             }
         }
         let declared = declaration::declare(caller, state, name, request, &written_until);
-        let declared = Box::pin(declared).await?;
+        let keys = async {
+            match old {
+                Some(old) => keys::read(caller, state, name, old).await,
+                None => Ok(Keys::default()),
+            }
+        };
+        // The keys are decoded on another thread meanwhile.
+        let (keys, declared) = tokio::try_join!(Box::pin(keys), Box::pin(declared))?;
+        let keys = Arc::new(keys);
+        Box::pin(outcomes.add(caller, snapshot, keys.jobs())).await?;
+        let images = Images::read(caller, snapshot, &keys, &outcomes, &request.images_of).await?;
         let inputs = OnVolumes {
             files: declared.files_on_volumes,
             folders_changed_at: declared.folders_changed_at,
@@ -82,6 +87,7 @@ impl Draft {
                 Box::pin(outcomes.find_losses(caller, snapshot, &specs, &plan, request.mode))
                     .await?;
             if !has_misread && !has_lost {
+                blocking::discard(keys);
                 return Ok(Draft {
                     specs,
                     study,

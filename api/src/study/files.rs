@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::files::record::VolumeFilesQuery;
+use futures_util::{StreamExt, stream};
 use model::files::fingerprint::{Fingerprint, InputsDigest};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Location, VolumePath};
@@ -22,6 +23,8 @@ const BYTES_MAX: usize = 256 << 20;
 /// The same for one request to a node.
 const ASKED_PATHS_MAX: usize = 4_000;
 const ASKED_BYTES_MAX: usize = 1 << 20;
+/// The requests that a node answers at once.
+const REQUESTS_MAX: usize = 3;
 /// The written inputs that a job names. Folders above them stand for more.
 const WRITTEN_INPUTS_MAX: usize = 100;
 /// The fingerprint of a path that a step of the study writes.
@@ -119,9 +122,15 @@ pub(crate) async fn fingerprints(
         let below = |at: &usize| VolumePath::split(paths[*at]).path.trim_end_matches('/');
         let longest = positions.iter().map(|at| below(at).len()).max();
         let count = ASKED_BYTES_MAX / longest.unwrap_or_default().max(1);
+        let mut requests = Vec::new();
         for asked in positions.chunks(count.clamp(1, ASKED_PATHS_MAX)) {
             let names = asked.iter().map(|at| below(at).to_owned()).collect();
-            for (at, mut found) in asked.iter().zip(directory.fingerprints(names).await?) {
+            requests.push(directory.fingerprints(names));
+        }
+        let mut answers = stream::iter(requests).buffered(REQUESTS_MAX);
+        let mut positions = positions.iter();
+        while let Some(answer) = answers.next().await {
+            for (mut found, at) in answer?.into_iter().zip(&mut positions) {
                 if has_copies && let Fingerprint::Found { digest, .. } = &mut found {
                     *digest = study::without_identity(*digest);
                 }

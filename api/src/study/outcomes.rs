@@ -56,13 +56,15 @@ struct Known {
 }
 
 impl Outcomes {
-    pub(super) async fn read(
+    /// Reads those of these jobs that it lacks.
+    pub(super) async fn add(
+        &mut self,
         caller: &Caller,
         snapshot: &Snapshot,
-        ids: BTreeSet<u64>,
-    ) -> Result<Outcomes, Error> {
+        mut ids: BTreeSet<u64>,
+    ) -> Result<(), Error> {
         let state = &snapshot.data;
-        let mut outcomes = Outcomes::default();
+        ids.retain(|id| !self.jobs.contains_key(id));
         for id in ids {
             let record = match caller.find_results(snapshot, JobId(id).into()).await {
                 Ok(record) if record.owner() == caller.name() => record,
@@ -88,9 +90,9 @@ impl Outcomes {
                 submitted_at,
                 relatives: state.relatives_of(JobId(id)).cloned(),
             };
-            outcomes.jobs.insert(id, known.into());
+            self.jobs.insert(id, known.into());
         }
-        Ok(outcomes)
+        Ok(())
     }
 
     pub(super) fn spec(&self, job: u64) -> Option<&JobSpec> {

@@ -36,6 +36,7 @@ pub(crate) async fn run_study(
         checks::refuse_running(&snapshot.data, &name, old)?;
     }
     let draft = Box::pin(Draft::new(&caller, &snapshot, &name, &request)).await?;
+    let declared = draft.study.clone();
     let old = old.cloned();
     let mode = request.mode;
     let describe = move || (draft.describe(&name, old.as_ref(), mode), draft);
@@ -61,6 +62,7 @@ pub(crate) async fn run_study(
         ))
         .await?;
     }
+    blocking::discard((declared, request));
     Ok(Json(response))
 }
 
