@@ -11,6 +11,7 @@ use std::path::Path;
 
 use api_types::jobs::request::BatchCancelRequest;
 use api_types::studies::{StepState, Study, StudyList, StudyMode, StudyPlan, StudyRequest};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use reqwest::Method;
 
 use super::wait;
@@ -27,6 +28,8 @@ use crate::session::Session;
 
 /// At a terminal, a plan that repeats more finished work than this needs a confirmation.
 const REPEATED_SECONDS_MAX: u64 = 3_600;
+/// The jobs of steps that are read at once. Each can have 100,000 rows.
+const READS_MAX: usize = 4;
 
 /// `goctl study …`.
 ///
@@ -206,12 +209,15 @@ async fn confirm(
 
 async fn download(session: &Session, plan: &StudyPlan, wanted: &Results) -> Result<(), CliError> {
     let job_of = |name: &String| plan.steps.iter().find(|step| step.name == *name)?.job;
-    let mut steps = Vec::new();
-    for step in &plan.steps {
-        let id = step.job.unwrap_or_default();
-        let job = resolve::job(session.client()?, id.into()).await?;
-        steps.push((job, step.takes.iter().filter_map(job_of).collect()));
-    }
+    let client = session.client()?;
+    let reads = plan.steps.iter().map(async |step| {
+        let job = resolve::job(client, step.job.unwrap_or_default().into()).await?;
+        Ok::<_, CliError>((job, step.takes.iter().filter_map(job_of).collect()))
+    });
+    let steps = stream::iter(reads)
+        .buffered(READS_MAX)
+        .try_collect()
+        .await?;
     let wanted = Results {
         replaces_newer: true,
         move_aside: !wanted.no_move_aside,

@@ -125,7 +125,7 @@ pub(in crate::commands::jobs) fn with_scripts(
             let program = load_script(script, field, path, directives, &mut of_script)?;
             let options = JobOptions::default();
             let script = build_request(program, &options, directives, environment)?;
-            job = with_fields(script, &job)?;
+            job = with_fields(script, job)?;
         }
         let program = Program::Description(job.into());
         let request = build_request(program, &args.options, false, environment);
@@ -215,13 +215,20 @@ fn load_script(
 }
 
 /// Sets the fields that `job` has in `request`. Variables and licenses are merged by name.
-fn with_fields(mut request: JobRequest, job: &JobRequest) -> Result<JobRequest, CliError> {
+fn with_fields(mut request: JobRequest, mut job: JobRequest) -> Result<JobRequest, CliError> {
     if job.begin_at.is_some() || job.begin_delay_seconds.is_some() {
         (request.begin_at, request.begin_delay_seconds) = (None, None);
     }
+    // A large sheet would be slow as JSON.
+    let rows = std::mem::take(&mut job.rows);
     let mut merged = json!(request);
     merge(&mut merged, json!(job));
-    serde_json::from_value(merged).map_err(|error| CliError::usage(error.to_string()))
+    let mut merged: JobRequest =
+        serde_json::from_value(merged).map_err(|error| CliError::usage(error.to_string()))?;
+    if !rows.is_empty() {
+        merged.rows = rows;
+    }
+    Ok(merged)
 }
 
 /// JSON Merge Patch (RFC 7386), without removals.
