@@ -97,6 +97,19 @@ pub struct CliError {
     pub problem: Option<Box<Problem>>,
     /// True if the certificate of the server is from a CA that is not trusted.
     pub is_unknown_issuer: bool,
+    /// What a download or a read of logs lacks.
+    pub missing: Box<[Undelivered]>,
+}
+
+/// A file or a task that was not delivered.
+#[derive(Clone, Debug, serde::Serialize)]
+pub struct Undelivered {
+    /// The index of its task, in an array.
+    pub task: Option<u32>,
+    /// Empty if the whole task is concerned.
+    pub path: String,
+    /// For people.
+    pub reason: String,
 }
 
 impl CliError {
@@ -109,6 +122,7 @@ impl CliError {
             field: None,
             problem: None,
             is_unknown_issuer: false,
+            missing: Box::default(),
         }
     }
 
@@ -151,6 +165,7 @@ impl CliError {
             field: None,
             problem: Some(Box::new(problem)),
             is_unknown_issuer: false,
+            missing: Box::default(),
         }
     }
 

@@ -308,7 +308,7 @@ pub fn print_error(error: &CliError, format: Format, exit: u8) {
             };
             let field = problem.and_then(|problem| problem.field.as_ref());
             let field = field.or(error.field.as_ref());
-            let body = serde_json::json!({"error": {
+            let mut body = serde_json::json!({"error": {
                 "code": code,
                 "message": error.message,
                 "hint": error.hint,
@@ -318,6 +318,9 @@ pub fn print_error(error: &CliError, format: Format, exit: u8) {
                 "request_id": problem.map(|problem| &problem.request_id),
                 "exit": exit,
             }});
+            if !error.missing.is_empty() {
+                body["error"]["missing"] = serde_json::json!(error.missing);
+            }
             print_stderr(&body.to_string());
         }
         Format::Table | Format::Wide | Format::Yaml | Format::Csv | Format::Name => {

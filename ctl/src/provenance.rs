@@ -54,5 +54,6 @@ pub(crate) fn refuse_outdated(found: &Provenance, id: JobRef) -> Result<(), CliE
     };
     let hint =
         format!("to get them anyway, use goctl files get --allow-outdated-results {id} PATH");
-    Err(CliError::failed(crate::output::format::sanitize(cause)).hint(hint))
+    let error = CliError::failed(crate::output::format::sanitize(cause));
+    Err(error.field("--allow-outdated-results").hint(hint))
 }

@@ -428,11 +428,11 @@ def test_python_names_what_it_moves_leaves_and_does_not_upload(study):
     assert study.files(f".goctl-results/job-{first}/out") == before
     assert study.run("--upload", ".", "--", "ls", "-A").stdout.split() == ["one.sh", "s.csv"]
     (study.folder / "out/1_liver/n.txt").write_text("mine")
-    assert "1_liver/n.txt: it was changed here" in python_download(study, "liver,5", code=1)
+    assert "1_liver/n.txt: changed here" in python_download(study, "liver,5", code=1)
     (study.folder / ".goctl-results/out.jsonl").unlink()
     (study.folder / "out/7_skin").mkdir()
     (study.folder / "out/7_skin/n.txt").touch()
-    assert "twice: out/7_skin/n.txt" in python_download(study, "liver,5")
+    assert "in no receipt: out/7_skin" in python_download(study, "liver,5")
 
 
 def test_python_names_unchanged_inputs(study):
@@ -440,8 +440,8 @@ def test_python_names_unchanged_inputs(study):
     program = """job = cluster.submit(script='touch out/new', uploads=['.', 'out']); job.wait()
 job.download('work/out', 'second'); job.download('work/s.csv', 'copy.csv')"""
     folder, file = study.python(program).stderr.splitlines()
-    assert folder.endswith("not written them: second/0_liver/n.txt")
-    assert file.endswith("not written them: copy.csv")
+    assert folder == "second: the job has got 2 of these files, and not written them"
+    assert file.endswith("has got work/s.csv, and not written it")
     study.goctl("origin", "second/0_liver/n.txt", code=3)
 
 
@@ -475,7 +475,7 @@ def test_python_moves_all_remains_of_a_failed_run(study):
     program = """for n in '01':
     job = cluster.submit(script_file='one.sh', env={'n': n}); job.wait()
     job.download('work/out', 'out')"""
-    assert "did not succeed" in study.python(program).stderr
+    assert "failed, so these files may be" in study.python(program).stderr
     assert study.files() == {"n.txt": "1"}
 
 
@@ -508,7 +508,7 @@ class Python:
 
     def run(self, rows, has_failure):
         said = python_download(self.study, rows, code=int(has_failure))
-        assert ("did not succeed" in said) == has_failure
+        assert ("IncompleteError" in said) == has_failure
 
     def get_argv(self, job):
         return python_argv(self.GET.format(job))

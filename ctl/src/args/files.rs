@@ -26,6 +26,9 @@ pub enum Files {
     Put(Put),
     /// Remove a file, or a directory with its contents; with 42_*, in all tasks of an array
     Rm(Rm),
+    /// Download for the Python package of this release
+    #[command(hide = true)]
+    Save(Save),
 }
 
 /// Job and attempt whose files are accessed.
@@ -83,6 +86,39 @@ pub struct Get {
     /// Download results although newer ones have replaced them
     #[arg(long)]
     pub allow_outdated_results: bool,
+}
+
+/// `goctl files save`. The options are the arguments of `Job.download` in Python.
+#[derive(Args, Debug)]
+pub struct Save {
+    /// Job or task
+    #[arg(value_parser = parse_single)]
+    pub job: Selector,
+    /// File or folder, as in the REST API
+    pub path: String,
+    /// What it becomes here
+    pub target: PathBuf,
+    /// Only these tasks
+    #[arg(long, value_name = "INDICES")]
+    pub indices: Option<String>,
+    /// Only the tasks in these states
+    #[arg(long, value_name = "STATES")]
+    pub states: Option<String>,
+    /// Replace newer files too
+    #[arg(long)]
+    pub force: bool,
+    /// Leave earlier results of the same study in place, unless the job corrects them
+    #[arg(long)]
+    pub no_supersede: bool,
+    /// Move the results of all other jobs aside
+    #[arg(long)]
+    pub move_aside: bool,
+    /// Move only the results of the same study and sample aside
+    #[arg(long)]
+    pub no_move_aside: bool,
+    /// Download results although newer ones have replaced them
+    #[arg(long)]
+    pub allow_outdated: bool,
 }
 
 /// `goctl files archive`.

@@ -11,6 +11,7 @@ pub mod origin;
 mod remove;
 pub mod result_list;
 pub mod results;
+mod save;
 pub mod share;
 pub mod storage;
 mod target;
@@ -64,7 +65,7 @@ pub async fn run(session: &Session, args: Files) -> Result<(), CliError> {
         }) => None,
         Files::Rm(args) => Some(args.path.clone()),
         Files::Ls(Ls { path, .. }) | Files::Archive(Archive { path, .. }) => path.clone(),
-        Files::Put(_) => None,
+        Files::Put(_) | Files::Save(_) => None,
     };
     let reads = !matches!(args, Files::Put(_) | Files::Rm(_));
     let done = match args {
@@ -73,6 +74,7 @@ pub async fn run(session: &Session, args: Files) -> Result<(), CliError> {
         Files::Archive(args) => archive(session, args).await,
         Files::Put(args) => put(session, args).await,
         Files::Rm(args) => remove::run(session, args).await,
+        Files::Save(args) => Box::pin(save::save(session, &args)).await,
     };
     let done = done.map_err(|mut error| {
         // Reading a directory as a file is a conflict for the server, but here a usage error.
@@ -263,6 +265,7 @@ async fn get_path(
         },
         allows_unsuccessful: args.allow_failed_results || is_outside_work,
         allows_outdated,
+        warns_of_inputs: false,
     }
     .of_tasks(session, job, query)
     .await

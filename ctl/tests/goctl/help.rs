@@ -9,7 +9,7 @@ fn commands() -> Vec<Vec<String>> {
     fn collect(command: &clap::Command, path: &[String], all: &mut Vec<Vec<String>>) {
         for sub in command
             .get_subcommands()
-            .filter(|sub| sub.get_name() != "help")
+            .filter(|sub| sub.get_name() != "help" && !sub.is_hide_set())
         {
             let path = [path, &[sub.get_name().to_owned()]].concat();
             collect(sub, &path, all);

@@ -74,7 +74,15 @@ async def through_interruptions() -> None:
             assert logs == {0: expected, 2: expected}
 
 
+async def twice_at_once() -> None:
+    async with godocker.AsyncCluster() as connection:
+        same = connection.job(array.id, 0)
+        await asyncio.gather(*(same.download("work/out", "-both") for _ in range(2)))
+        assert tree("-both") == tree("new/one")
+
+
 asyncio.run(through_interruptions())
+asyncio.run(twice_at_once())
 
 # What is missing is named, and the rest is delivered.
 assert "task 0, 2: work/no: no such file" in str(incomplete(array, "work/no", "no"))

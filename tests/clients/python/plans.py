@@ -1,6 +1,5 @@
 """Run by test_python.py: plans, corrections and their warnings, against a scripted head."""
 
-import asyncio
 import hashlib
 import io
 import json
@@ -13,7 +12,7 @@ from typing import Any
 
 import godocker
 
-# By path: a JSON object, a list of file records, or the status of an error.
+# By path: a JSON object, or the status of an error.
 responses: dict[str, Any] = {"/uploads": {"id": "sha256:new", "missing": []}}
 posted: dict[str, Any] = {}
 
@@ -21,15 +20,12 @@ posted: dict[str, Any] = {}
 class Head(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         response = responses.get(self.path.removeprefix("/api/v1").partition("?")[0], 404)
-        if self.path.endswith("content?path=work%2Fout"):
-            response = 400
         self.send_response_only(response if isinstance(response, int) else 200)
         self.send_header("Content-Type", "application/problem+json")
         self.end_headers()
         if isinstance(response, int):
-            response = {"code": {400: "IS_A_DIRECTORY", 404: "NOT_FOUND"}.get(response, "INTERNAL")}
-        for item in response if isinstance(response, list) else [response]:
-            self.wfile.write(f"{json.dumps(item)}\n{item.get('text', '')}".encode())
+            response = {"code": "NOT_FOUND" if response == 404 else "INTERNAL"}
+        self.wfile.write(json.dumps(response).encode())
 
     def do_POST(self) -> None:
         posted.clear()
@@ -43,23 +39,10 @@ def add_job(id: int, state: str = "succeeded", **fields: Any) -> None:
     responses[f"/jobs/{id}"] = responses[f"/jobs/{id}/wait"] = job
 
 
-def task(index: int, sample: str, text: str, **fields: Any) -> list[dict[str, Any]]:
-    file = {"path": "work/out/n", "text": text, "length": len(text), "size_bytes": len(text)}
-    return [
-        {"kind": "task", "task": index, "entry": sample, "attempt": 1, **fields},
-        {"kind": "directory", "path": "work/out", "modified_ms": 5000},
-        {"kind": "file", **file},
-    ]
-
-
 def said() -> str:
     text = messages.getvalue()
     messages.truncate(messages.seek(0))
     return text
-
-
-def results() -> dict[str, str]:
-    return {path.parent.name: path.read_text() for path in Path("out").glob("*/n")}
 
 
 messages = io.StringIO()
@@ -100,50 +83,11 @@ cluster.job(1, 0).rerun(without=[plan.last])
 assert (posted["tasks"], posted["without"], "changes" in posted) == ("0", [3], False)
 said()
 
-# An older head is no cause for a warning, but a failed check is.
+# A failed check is a cause for a warning.
 responses["/jobs/1/files/content"] = {}
-first.read_file("work/n")
-assert said() == ""
 responses["/jobs/1/provenance"] = 500
 first.read_file("./work/n")
 assert "could not check" in said()
-reads = [{"tasks": "1-2", "results_of": ["9:in, repaired by job 10"]}]
-responses["/jobs/1/provenance"] = {"warnings": ["outdated"], "reads": reads}
-END = [{"kind": "end"}]
-responses["/jobs/1/tasks/files"] = task(0, "a", "1") + task(1, "b", "2") + task(2, "c", "3") + END
-first.download("work/out", "out")
+responses["/jobs/1/provenance"] = {"warnings": ["outdated"]}
+first.read_file("work/n")
 assert said() == "outdated\n"
-
-# A correction replaces newer results. Only its whole download removes the other samples.
-responses["/jobs/3/tasks/files"] = task(0, "a", "4") + task(1, "c", "3", inherited_from="1_2") + END
-os.utime("out/0_a/n")
-plan.last.download("work/out", "out", indices="0-1")
-assert ": out/1_b, out/2_c" in said()
-Path("out/1_b/n").write_text("mine")
-try:
-    plan.last.download("work/out", "out")
-except godocker.IncompleteError as error:
-    assert [missing.path for missing in error.missing] == ["out/1_b/n"]
-else:
-    raise AssertionError("the edited result was not named")
-assert results() == {"0_a": "4", "1_b": "mine", "1_c": "3"}
-*_, job, inherited, _, _ = map(
-    json.loads, Path(".goctl-results/out.jsonl").read_text().splitlines()
-)
-assert [job["job"][name] for name in ("id", "corrects", "image")] == [3, 1, "old"]
-assert job["job"]["results_of"] == reads[0]["results_of"]
-assert inherited["task"]["inherited_from"] == "1_2"
-
-
-# Downloads of one event loop take turns. Holes and times arrive, and pipes are skipped.
-async def download_twice() -> None:
-    async with godocker.AsyncCluster(config) as connection:
-        await asyncio.gather(*(connection.job(3).download("work/out", "both") for _ in range(2)))
-
-
-sparse = "x" + "\0" * (1 << 20)
-pipe = {"kind": "unavailable", "path": "work/out/p", "special": True}
-responses["/jobs/3/tasks/files"] = [*task(0, "a", sparse), pipe, *END]
-asyncio.run(asyncio.wait_for(download_twice(), 60))
-assert Path("both/0_a/n").read_text() == sparse and os.stat("both/0_a/n").st_blocks < 200
-assert os.stat("both/0_a").st_mtime == 5 and "devices: work/out/p" in said()

@@ -1,5 +1,6 @@
 """The packages in `ctl/python`, built and installed as a user would get them."""
 
+import os
 import re
 import shutil
 from pathlib import Path
@@ -44,7 +45,8 @@ def python_argv(program: str) -> list[str | Path]:
     """Returns a command that runs Python code with `godocker` and a connected `cluster`."""
     python = environments.environment("tools") / "bin/python"
     prelude = "import godocker\ncluster = godocker.Cluster()\n"
-    return ["env", f"PYTHONPATH={installed()}", python, "-B", "-c", prelude + program]
+    path = f"PATH={os.environ['GODOCKER_BIN_DIR']}:/usr/bin:/bin"
+    return ["env", path, f"PYTHONPATH={installed()}", python, "-B", "-c", prelude + program]
 
 
 def examples(language: str) -> list[str]:

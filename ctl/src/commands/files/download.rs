@@ -35,7 +35,7 @@ use crate::commands::jobs::wait::or_interrupt;
 use crate::error::{CliError, ErrorKind};
 use crate::local_files::{self, is_file_name, partial, stays_inside};
 use crate::output::progress::Progress;
-use crate::output::{format, print_stderr};
+use crate::output::{format, print_stderr, warn_once};
 use crate::provenance;
 use crate::receipt::{self, FileEntry, TaskEntry};
 use crate::session::Session;
@@ -50,6 +50,8 @@ pub enum Overwrite {
     Never,
     /// It stays if it is newer, or was changed after this time, at which the job was submitted.
     UnlessEdited(SystemTime),
+    /// It stays if it is newer.
+    UnlessNewer,
     /// It is replaced.
     Always,
 }
@@ -68,6 +70,8 @@ pub struct Download {
     pub allows_unsuccessful: bool,
     /// False if it refuses results that are outdated.
     pub allows_outdated: bool,
+    /// True if it says also with `--quiet` that files are inputs of the job.
+    pub warns_of_inputs: bool,
 }
 
 struct Writer<'a> {
@@ -152,6 +156,7 @@ async fn results_since(
             // The command has the exit code of the job.
             allows_unsuccessful: true,
             allows_outdated: wanted.allows_outdated,
+            warns_of_inputs: false,
             overwrite: Overwrite::UnlessEdited(
                 UNIX_EPOCH + submitted_at.as_duration().unsigned_abs(),
             ),
@@ -259,9 +264,15 @@ impl Download {
             .any(|lineage| !lineage.repaired_by.is_empty());
         let is_array = whole.array.is_some() && job.task.is_none();
         let takes_repairs = is_array || matches!(self.overwrite, Overwrite::UnlessEdited(_));
-        query.repaired =
-            (is_repaired && takes_repairs && query.attempt.is_none() && self.is_in_work())
-                .then_some(true);
+        let has_repairs =
+            is_repaired && takes_repairs && query.attempt.is_none() && self.is_in_work();
+        // The states are those of the job's own tasks.
+        query.repaired = (has_repairs && query.state.is_none()).then_some(true);
+        if has_repairs && query.state.is_some() {
+            warn_once(&format!(
+                "this leaves out the repairs of job {job}: select no states to get them"
+            ));
+        }
         let client = session.client()?;
         let found = Box::pin(provenance::of(client, &whole, job, query.tasks.clone())).await;
         if !self.allows_outdated {
@@ -295,7 +306,7 @@ impl Download {
             receipt::DIRECTORY,
             self.to.display()
         );
-        if is_array && self.others.move_aside != MoveAside::Superseded && has_files(&self.to) {
+        if is_array && self.others.move_aside > MoveAside::Superseded && has_files(&self.to) {
             return Err(CliError::failed(message)
                 .hint("download to a new folder, or accept them with --no-move-aside"));
         }
@@ -452,7 +463,12 @@ impl<'a> Writer<'a> {
                 "  copied as they are, these links have no target: {names}"
             ));
         }
-        if self.inputs > 0 {
+        if self.inputs > 0 && self.download.warns_of_inputs {
+            let (top, count) = (self.top.display(), self.inputs);
+            warn_once(&format!(
+                "{top}: the job has got {count} of these files, and not written them"
+            ));
+        } else if self.inputs > 0 {
             let fate = if self.is_of_run() {
                 "left out"
             } else {
@@ -476,19 +492,15 @@ impl<'a> Writer<'a> {
         if let Some((earlier, jobs)) = self.earlier.zip(jobs)
             && let Some(edited) = earlier.close(&jobs.own, &self.top)?
         {
-            let message = format!(
-                "{edited}: changed here, and kept although it is the result of another run; \
-                 move it out of the folder"
-            );
-            self.missing.add(None, ErrorKind::Conflict, message);
+            let reason = "changed here, and kept although it is the result of another run; \
+                          move it out of the folder";
+            self.missing
+                .add_path(None, ErrorKind::Conflict, &edited, reason);
         }
-        let has_unsuccessful = self.missing.has_unsuccessful();
-        self.missing.report()?;
-        if has_unsuccessful && !self.download.allows_unsuccessful {
-            let message = "some of these files are of tasks that have not succeeded";
-            return Err(CliError::failed(message).hint("--allow-failed-results accepts them"));
+        if !self.download.allows_unsuccessful {
+            self.missing.refuse_unsuccessful();
         }
-        Ok(())
+        self.missing.report()
     }
 
     /// True for `--download`, which wants only what the job has written.
@@ -573,20 +585,22 @@ impl<'a> Writer<'a> {
             }
         };
         let Err(error) = written else { return Ok(()) };
-        let message = format!("{}: {error}", format::sanitize(&record.path));
         if matches!(
             error.kind(),
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
         ) {
-            return Err(CliError::failed(message));
+            let path = format::sanitize(&record.path);
+            return Err(CliError::failed(format!("{path}: {error}")));
         }
         self.open.take_if(|open| open.record.path == record.path);
         // A link that leads out of the folder replaces nothing.
         if record.kind != FileRecordKind::Link || error.kind() == io::ErrorKind::AlreadyExists {
             self.refused += 1;
         }
+        let (task, reason) = (self.task.task, error.to_string());
+        self.missing
+            .add_path(task, ErrorKind::Failed, &record.path, &reason);
         self.skipped = Some(record.path);
-        self.missing.add(self.task.task, ErrorKind::Failed, message);
         Ok(())
     }
 
@@ -705,7 +719,12 @@ impl<'a> Writer<'a> {
                 {
                     return Err(io::Error::other("it was changed here, and was kept"));
                 }
-                Overwrite::UnlessEdited(_) | Overwrite::Always => {}
+                Overwrite::UnlessNewer if is_newer && !is_older_result() => {
+                    return Err(io::Error::other(
+                        "the file here is newer; --force replaces it",
+                    ));
+                }
+                Overwrite::UnlessEdited(_) | Overwrite::UnlessNewer | Overwrite::Always => {}
             }
         }
         let mut file = Unfinished::begin(path, record, replaced, may_replace)?;
@@ -771,8 +790,9 @@ impl<'a> Writer<'a> {
     /// Gives up a file whose last section has not arrived.
     fn abandon(&mut self) {
         if let Some(open) = self.open.take() {
-            let message = format!("{}: it has changed during the download", open.record.path);
-            self.missing.add(self.task.task, ErrorKind::Failed, message);
+            let (task, reason) = (self.task.task, "it has changed during the download");
+            self.missing
+                .add_path(task, ErrorKind::Failed, &open.record.path, reason);
             open.discard();
         }
     }

@@ -6,11 +6,13 @@ use std::ops::RangeInclusive;
 use api_types::files::record::{FileRecord, FileRecordKind};
 use api_types::jobs::JobRef;
 
-use crate::error::{CliError, ErrorKind};
+use crate::error::{CliError, ErrorKind, Undelivered};
 use crate::output::{format, print_stderr};
 
 /// Different reasons that are printed.
 const REASONS_MAX: usize = 50;
+/// Problems that an error lists for programs.
+const LISTED_MAX: usize = 100_000;
 
 /// The tasks that lack something, by reason.
 pub(super) struct Missing {
@@ -18,6 +20,9 @@ pub(super) struct Missing {
     reasons: BTreeMap<String, Vec<RangeInclusive<u32>>>,
     /// The tasks that were delivered and have not succeeded, by state.
     unsuccessful: BTreeMap<&'static str, Vec<RangeInclusive<u32>>>,
+    /// True if those fail the read.
+    refuses_unsuccessful: bool,
+    listed: Vec<Undelivered>,
     /// The problems beyond [`REASONS_MAX`].
     unnamed: usize,
     /// That of the first problem.
@@ -34,6 +39,8 @@ impl Missing {
             job,
             reasons: BTreeMap::new(),
             unsuccessful: BTreeMap::new(),
+            refuses_unsuccessful: false,
+            listed: Vec::new(),
             unnamed: 0,
             kind: None,
             lacks_node: false,
@@ -52,8 +59,15 @@ impl Missing {
         }
     }
 
-    pub(super) fn has_unsuccessful(&self) -> bool {
-        !self.unsuccessful.is_empty()
+    /// Lets the tasks that have not succeeded fail the read. Call it after the last task.
+    pub(super) fn refuse_unsuccessful(&mut self) {
+        for (state, ranges) in self.unsuccessful.clone() {
+            self.refuses_unsuccessful = true;
+            let reason = format!("{state}, so its files may be incomplete or wrong");
+            for index in ranges.into_iter().flatten() {
+                self.list(Some(index), "", &reason);
+            }
+        }
     }
 
     pub(super) fn add_record(&mut self, task: Option<u32>, record: &FileRecord) {
@@ -68,15 +82,47 @@ impl Missing {
         };
         self.lacks_node |= record.kind == FileRecordKind::Unavailable && record.path.is_empty();
         self.lacks_file |= record.kind == FileRecordKind::Unavailable && !record.path.is_empty();
-        let reason = match record.kind {
-            FileRecordKind::Purged => "any attempts have been purged from the history".into(),
-            _ if message.contains(&record.path) && record.message.is_some() => message.into(),
-            _ => format!("{}: {message}", record.path),
-        };
-        self.add(task, kind, reason);
+        match record.kind {
+            FileRecordKind::Purged => {
+                let reason = "any attempts have been purged from the history";
+                self.add(task, kind, reason.into());
+            }
+            _ if message.contains(&record.path) && record.message.is_some() => {
+                self.list(task, &record.path, message);
+                self.add_line(task, kind, message.into());
+            }
+            _ => self.add_path(task, kind, &record.path, message),
+        }
     }
 
+    /// Adds a problem of a whole task.
     pub(super) fn add(&mut self, task: Option<u32>, kind: ErrorKind, reason: String) {
+        self.list(task, "", &reason);
+        self.add_line(task, kind, reason);
+    }
+
+    pub(super) fn add_path(
+        &mut self,
+        task: Option<u32>,
+        kind: ErrorKind,
+        path: &str,
+        reason: &str,
+    ) {
+        self.list(task, path, reason);
+        self.add_line(task, kind, format!("{path}: {reason}"));
+    }
+
+    fn list(&mut self, task: Option<u32>, path: &str, reason: &str) {
+        if self.listed.len() < LISTED_MAX {
+            self.listed.push(Undelivered {
+                task,
+                path: path.into(),
+                reason: reason.into(),
+            });
+        }
+    }
+
+    fn add_line(&mut self, task: Option<u32>, kind: ErrorKind, reason: String) {
         self.kind.get_or_insert(kind);
         if self.reasons.len() == REASONS_MAX && !self.reasons.contains_key(&reason) {
             self.unnamed += 1;
@@ -96,7 +142,15 @@ impl Missing {
                 self.prefix(ranges)
             ));
         }
-        let Some(kind) = self.kind else { return Ok(()) };
+        let Some(kind) = self.kind else {
+            if !self.refuses_unsuccessful {
+                return Ok(());
+            }
+            let message = "some of these files are of tasks that have not succeeded";
+            let mut error = CliError::failed(message).hint("--allow-failed-results accepts them");
+            error.missing = self.listed.into();
+            return Err(error);
+        };
         for (reason, ranges) in &self.reasons {
             print_stderr(&format!(
                 "missing: {}{}",
@@ -107,7 +161,8 @@ impl Missing {
         if self.unnamed > 0 {
             print_stderr(&format!("missing: and {} more", self.unnamed));
         }
-        let error = CliError::new(kind, "not everything was delivered");
+        let mut error = CliError::new(kind, "not everything was delivered");
+        error.missing = self.listed.into();
         Err(match self.job {
             Some(id) if self.lacks_node => error.hint(format!(
                 "if a node does not return, repeat the tasks without a result: \

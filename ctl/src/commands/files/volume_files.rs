@@ -101,6 +101,7 @@ pub(crate) async fn download(
     };
     let download = Download {
         allows_outdated: true,
+        warns_of_inputs: false,
         from: from.path.clone(),
         to,
         overwrite: Overwrite::Always,

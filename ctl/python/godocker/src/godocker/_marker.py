@@ -4,9 +4,7 @@ A later job begins without the results in such a folder, but with the empty dire
 user has made: a script may need a directory to exist, or not to exist.
 """
 
-import logging
 import os
-from contextlib import suppress
 from pathlib import Path
 
 from ._receipt import DIRECTORY
@@ -19,45 +17,6 @@ MIXED_MARKER = ".goctl-directories"
 EXISTED = "This folder existed before the download."
 # Files that do not make a directory a result.
 PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store", MARKER, MIXED_MARKER}
-
-
-class Target:
-    """A folder before a download."""
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        self._own = own_directories(path)
-        self._has_only_results = os.path.exists(path / MARKER) or not _directories(path).get(Path())
-
-    def mark(self) -> None:
-        """Writes the marker, if later uploads need it."""
-        if not self._has_only_results and len(self._own) < 2:
-            return
-        lines = []
-        if self._own:
-            empty = {path for path, has_files in _directories(self._path).items() if not has_files}
-            paths = sorted((self._own | empty) - {Path()})
-            lines = [EXISTED, *(f"{'+' if path in self._own else '-'}{path}" for path in paths)]
-        marker = self._path / (MARKER if self._has_only_results else MIXED_MARKER)
-        try:
-            before = self._path.stat()
-            # The job may have delivered a link with this name.
-            marker.unlink(missing_ok=True)
-            with marker.open("x", encoding="utf-8", errors="replace", newline="\n") as file:
-                file.writelines(f"{line}\n" for line in lines)
-            with suppress(OSError):
-                os.utime(self._path, ns=(before.st_atime_ns, before.st_mtime_ns))
-        except OSError as error:
-            with suppress(OSError):
-                marker.unlink()
-            message = "later uploads will include the results in %s: %s"
-            logging.getLogger("godocker").warning(message, self._path, error)
-
-    def unmark_if_empty(self) -> None:
-        """Leaves the download of an empty folder empty."""
-        with suppress(OSError):
-            if os.listdir(self._path) == [MARKER]:
-                (self._path / MARKER).unlink()
 
 
 def own_directories(folder: Path) -> set[Path]:

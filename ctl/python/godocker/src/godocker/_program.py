@@ -12,7 +12,16 @@ from pathlib import Path
 from typing import Any
 
 from ._config import Config
-from .errors import ApiError, ConfigError, Error, InputError, UnavailableError
+from .errors import (
+    ApiError,
+    ConfigError,
+    Error,
+    IncompleteError,
+    InputError,
+    Missing,
+    OutdatedError,
+    UnavailableError,
+)
 from .rest.models import Problem
 
 LOCAL_ERRORS: dict[str, type[Error]] = {
@@ -70,6 +79,12 @@ def to_error(said: dict[str, Any], options: Collection[str]) -> Error:
         return re.sub(r"`goctl [^`]*`|--([a-z][a-z-]*)", argument, text or "")
 
     message, field, hint = (renamed(said.get(key)) for key in ("message", "field", "hint"))
+    if missing := said.get("missing"):
+        return IncompleteError(
+            Missing(it["task"], it["path"], renamed(it["reason"])) for it in missing
+        )
+    if said["field"] == "--allow-outdated-results":
+        return OutdatedError(f"{message}; allow_outdated=True gets them anyway")
     if said["status"] and said["code"] not in LOCAL_ERRORS:
         problem = {"code": said["code"], "detail": message, "field": field, "hint": hint}
         problem |= {"errors": said["errors"], "request_id": said["request_id"]}

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from .errors import Error, Missing
 
@@ -26,33 +26,12 @@ class Record(NamedTuple):
     task: int | None = None
     entry: str | None = None
     attempt: int | None = None
-    job: dict[str, Any] | None = None
+    repair: int | None = None
     path: str = ""
     offset: int = 0
     length: int = 0
-    size_bytes: int = 0
-    modified_ms: int = 0
-    executable: bool = False
-    target: str = ""
     message: str = "no such file or directory"
     content: bytes = b""
-    mode: int = 0o777
-    repair: int | None = None
-    inherited_from: str | None = None
-    image_digest: str | None = None
-    entry_is_unique: bool = False
-    row_digest: str | None = None
-    unfinished: bool = False
-    input: bool = False
-    written_by: str | None = None
-    special: bool = False
-    name: str | None = None
-
-    def state(self) -> str:
-        """Returns the state of the task that this record begins."""
-        if self.job:
-            return str(self.job["state"])
-        return "running" if self.unfinished else "succeeded"
 
     def missing(self, task: "Record") -> Missing:
         """Returns what a record of a failure says."""
@@ -121,7 +100,6 @@ class Decoder:
             if is_same:
                 return None
             if not self._position:
-                # The receipt must name the attempt that delivers the files.
                 return record
             self._was_replaced = True
             return Record("unavailable", message="it was started again while it was read")

@@ -2,8 +2,6 @@
 
 import hashlib
 import os
-import re
-import shlex
 from collections.abc import Iterable
 from contextlib import suppress
 from itertools import islice
@@ -12,8 +10,6 @@ from pathlib import Path
 from ._folder import File, Folder
 from .errors import InputError
 
-# The script with which goctl runs a script that is part of the upload.
-IN_PLACE = re.compile(r'#!/bin/sh\nexec .*? "\$GO_JOBDIR"/(.*) "\$@"\n', re.DOTALL)
 # No script is larger, also in UTF-16.
 SCRIPT_FILE_BYTES_MAX = 4 << 20
 # The entries of the current directory among which an earlier upload is searched.
@@ -52,16 +48,6 @@ def last_changes(sheets: list[str], folder_keys: list[str]) -> dict[str, int]:
                 times.append(top.st_ctime_ns)
             changes[key] = max([*times, *folder.directory_times_ns.values()]) // 1_000_000
     return changes
-
-
-def name_in_place(script: str) -> str | None:
-    """Returns the name of the uploaded script that this one only starts."""
-    match = IN_PLACE.fullmatch(script)
-    try:
-        [name] = shlex.split(match[1] if match else "")
-    except ValueError:
-        return None
-    return name
 
 
 def script_digest(name: str | os.PathLike[str]) -> str | None:

@@ -27,8 +27,10 @@ pub struct Others {
 }
 
 /// The results of other jobs that a download moves aside.
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum MoveAside {
+    /// Those before a correction, and the files that it replaces.
+    Corrected,
     /// Those of its samples in the same study.
     Superseded,
     /// Those of its samples, and all if it has all tasks of its job.
@@ -214,9 +216,11 @@ impl Earlier {
         let paths = keys(&self.task)
             .filter_map(|key| self.by_key.get(&key))
             .flatten();
+        let may_supersede =
+            self.others.move_aside > MoveAside::Corrected || self.correction.is_some();
         let is_superseded = |path: &&PathBuf| {
             self.receipt.files.get(*path).is_some_and(|old| {
-                supersedes(&self.task, &old.task)
+                may_supersede && supersedes(&self.task, &old.task)
                     || self.may_move(&old.task)
                         && !self.own.contains(*path)
                         && has_same_row(&self.task, &old.task)
@@ -278,7 +282,7 @@ impl Earlier {
     /// Moves aside the files in no receipt whose paths differ from delivered ones only in the
     /// index before their sample. The user has deleted the receipt, or has copied the folder.
     pub(super) fn clear_unknown_copies(&mut self, top: &Path) -> io::Result<()> {
-        if self.others.move_aside == MoveAside::Superseded || self.task.label.is_none() {
+        if self.others.move_aside <= MoveAside::Superseded || self.task.label.is_none() {
             return Ok(());
         }
         let files = &self.receipt.files;
@@ -366,7 +370,7 @@ impl Earlier {
         let peers = &self.others.peers;
         let is_peer =
             peers.contains(&old.job.id) || old.job.repairs.is_some_and(|id| peers.contains(&id));
-        self.others.move_aside != MoveAside::Superseded && !is_peer
+        self.others.move_aside > MoveAside::Superseded && !is_peer
     }
 
     fn is_corrected(&self, old: &TaskEntry) -> bool {

@@ -12,6 +12,7 @@ fn nothing_is_written_or_linked_outside_the_folder() {
     std::os::unix::fs::symlink(home.path(), to.join("home")).unwrap();
     let download = Download {
         allows_outdated: true,
+        warns_of_inputs: false,
         from: "work/r".into(),
         to: to.clone(),
         overwrite: Overwrite::Always,

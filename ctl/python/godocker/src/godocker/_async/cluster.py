@@ -23,7 +23,7 @@ from .goctl import run_goctl
 from .job import AsyncJob
 from .request import LocalInputs, complete
 from .run import AsyncRun
-from .transport import Failover
+from .transport import Connection, Failover
 from .upload import PathName
 
 RETRY_SECONDS = 120.0
@@ -52,8 +52,7 @@ class AsyncCluster:
             retry_seconds: how long a request is repeated while no head can handle it
         """
         config = config or Config.load()
-        self._config = config
-        self._http = httpx.AsyncClient(
+        self._http = Connection(
             base_url=config.heads[0],
             headers={"Authorization": f"Bearer {config.token}", "User-Agent": "godocker-python"},
             timeout=TIMEOUT,
@@ -61,6 +60,7 @@ class AsyncCluster:
             trust_env=False,
             event_hooks={"response": [_log_warnings]},
         )
+        self._http.config = config
         # `_http` has the token, so it does not appear in the `repr` of this object.
         self.rest = AuthenticatedClient(config.heads[0], token="")
         self.rest.set_async_httpx_client(self._http)
@@ -151,7 +151,7 @@ class AsyncCluster:
             "only": _texts("only", only),
             "update": bool(update),
         }
-        outcome = await run_goctl(self._config, ["study", "run"], options, os.fspath(file))
+        outcome = await run_goctl(self._http.config, ["study", "run"], options, [os.fspath(file)])
         if outcome.document is None:
             raise Error(f"goctl has ended with the status {outcome.exit_code} and no plan")
         plan = models.StudyPlan.from_dict(outcome.document)

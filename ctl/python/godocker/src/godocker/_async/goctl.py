@@ -29,10 +29,13 @@ class Outcome:
 
 
 async def run_goctl(
-    config: Config, command: Sequence[str], options: Mapping[str, bool | Sequence[str]], file: str
+    config: Config,
+    command: Sequence[str],
+    options: Mapping[str, bool | Sequence[str]],
+    operands: Sequence[str],
 ) -> Outcome:
-    """Runs a command on a file. The process ends with this call, also if that is cancelled."""
-    argv = [find_goctl(), *command, "-o", "json", *_flags(options), "--", file]
+    """Runs a command. The process ends with this call, also if that is cancelled."""
+    argv = [find_goctl(), *command, "-o", "json", *_flags(options), "--", *operands]
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         printed, said = folder / "stdout", folder / "stderr"
@@ -45,7 +48,7 @@ async def run_goctl(
                 stderr=stderr,
             )
             try:
-                error = await _follow(process, messages)
+                error = await _follow(process, messages, is_quiet=bool(options.get("quiet")))
             finally:
                 process.kill()
                 process.wait()
@@ -64,7 +67,9 @@ def _flags(options: Mapping[str, bool | Sequence[str]]) -> Iterator[str]:
             yield from (f"{flag}={value}" for value in values)
 
 
-async def _follow(process: subprocess.Popen[bytes], messages: IO[bytes]) -> dict[str, Any] | None:
+async def _follow(
+    process: subprocess.Popen[bytes], messages: IO[bytes], *, is_quiet: bool
+) -> dict[str, Any] | None:
     """Logs the lines of a process until it has ended, and returns the error among them."""
     error, unfinished = None, b""
     while True:
@@ -73,8 +78,11 @@ async def _follow(process: subprocess.Popen[bytes], messages: IO[bytes]) -> dict
         for line in (line.decode(errors="replace") for line in lines):
             if line.startswith('{"error":'):
                 error = json.loads(line)["error"]
-            elif line.startswith(("warning: ", "missing: ")):
-                log.warning("%s", line.removeprefix("warning: "))
+            elif line.startswith("missing: "):
+                # The error has these too.
+                log.debug("%s", line)
+            elif is_quiet or line.startswith("warning: "):
+                log.warning("%s", line.strip().removeprefix("warning: "))
             else:
                 log.info("%s", line)
         if has_ended:

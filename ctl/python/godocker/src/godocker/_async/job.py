@@ -5,14 +5,12 @@ import math
 import os
 from asyncio import sleep
 from collections.abc import AsyncIterator, Iterable
-from pathlib import Path
 from time import monotonic
 from typing import Any, Literal, Self, Unpack
 
 import httpx
 
 from .. import fields
-from .._earlier import MoveAside
 from .._records import LogPart, Record
 from .._responses import is_finished, parsed
 from .._rows import Row
@@ -21,11 +19,12 @@ from ..rest import AuthenticatedClient, models
 from ..rest.api.files import list_files
 from ..rest.api.jobs import cancel_job, list_tasks, show_job, wait_job
 from ..rest.types import UNSET, Unset
-from .download import Source, check_file, save
-from .origin import Origin, get_job
+from .goctl import run_goctl
+from .origin import check_currency
 from .plan import AsyncPlan, describe_changes, request_plan
 from .request import LocalInputs
 from .streams import LONG_POLL_SECONDS, LogStream, read_records
+from .transport import Connection
 from .upload import PathName
 
 PAGE_TASKS_MAX = 5000
@@ -38,7 +37,7 @@ class AsyncJob:
     """A job, or the task `task` of an array. `str()` is its ID, as in goctl."""
 
     def __init__(
-        self, http: httpx.AsyncClient, rest: AuthenticatedClient, id: int, task: int | None
+        self, http: Connection, rest: AuthenticatedClient, id: int, task: int | None
     ) -> None:
         self.id = id
         self.task = task
@@ -259,9 +258,7 @@ class AsyncJob:
         return [{key: row.get(key) for key in keys} for row in rows]
 
     async def _check_currency(self, indices: str | None, allow_outdated: bool) -> None:
-        origin = Origin(self._http, await get_job(self._http, self.id), "")
-        selected = indices if self.task is None else str(self.task)
-        await origin.check(None, selected, allow_outdated=allow_outdated)
+        await check_currency(self._http, self.id, self.task, indices, allow_outdated=allow_outdated)
 
     async def task_logs(
         self,
@@ -356,8 +353,8 @@ class AsyncJob:
             OutdatedError: if it is an outdated result, unless `allow_outdated` is set
         """
         response = await self._http.get(f"{self._url}/files/content", params={"path": path})
-        source = Source(self._http, self.id, self.task, path, allow_outdated=allow_outdated)
-        await check_file(source)
+        if _normalized(path).split("/")[0] == "work":
+            await self._check_currency(None, allow_outdated)
         return response.content
 
     async def write_file(self, path: str, content: bytes) -> None:
@@ -397,12 +394,28 @@ class AsyncJob:
                 missing, or if tasks have not succeeded and `states` has not selected them
             OutdatedError: if the results are outdated, unless `allow_outdated` is set
         """
-        state = ",".join(states) or None
-        source = Source(self._http, self.id, self.task, path, indices, state, allow_outdated)
-        moves = MoveAside.of(supersede=supersede, move_aside=move_aside)
-        await save(source, Path(target), moves, force=force)
+        selected = ",".join(states)
+        options: dict[str, bool | list[str]] = {
+            "indices": [] if indices is None else [indices],
+            "states": [selected] if selected else [],
+            "force": bool(force),
+            "no_supersede": not supersede,
+            "move_aside": bool(move_aside),
+            "no_move_aside": move_aside is False,
+            "allow_outdated": bool(allow_outdated),
+            "quiet": True,
+        }
+        operands = [str(self), _normalized(path), os.fspath(target)]
+        outcome = await run_goctl(self._http.config, ["files", "save"], options, operands)
+        if outcome.exit_code:
+            raise Error(f"job {self}: goctl has ended with the status {outcome.exit_code}")
 
     async def _poll(self, seconds: int) -> models.Job:
         return parsed(
             await wait_job.asyncio_detailed(str(self), client=self._rest, timeout=seconds)
         )
+
+
+def _normalized(path: str) -> str:
+    """Returns a path in the directory of a job as its records have it."""
+    return "/".join(part for part in path.split("/") if part not in ("", "."))

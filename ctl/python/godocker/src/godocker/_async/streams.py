@@ -8,7 +8,7 @@ from time import monotonic
 import httpx
 
 from .._records import Decoder, Record
-from ..errors import Error, UnavailableError
+from ..errors import UnavailableError
 from .transport import REVISION_HEADERS, STREAM
 
 # Shorter than the read timeout of the cluster.
@@ -20,8 +20,8 @@ RESUME_DELAY_SECONDS = 0.5
 RESUMES_MAX = 20
 
 
-class _Stream:
-    """The body of a response, which is requested again from `offset` if it is interrupted."""
+class LogStream:
+    """The output of an attempt, which is requested again from `offset` if it is interrupted."""
 
     def __init__(
         self, http: httpx.AsyncClient, url: str, query: httpx.QueryParams, offset: int
@@ -30,23 +30,23 @@ class _Stream:
         self._http = http
         self._url = url
         self._query = query
-        self._headers: dict[str, str] = {}
 
     async def read(self) -> AsyncIterator[bytes]:
+        """Yields each byte once."""
         resumes = 0
         while True:
-            self._prepare()
             began = monotonic()
             try:
                 async with self._http.stream(
                     "GET",
                     self._url,
-                    params=self._query,
-                    headers=self._headers,
+                    params=self._query.set("offset", self.offset),
                     timeout=STREAM_TIMEOUT,
                     extensions={STREAM: True},
                 ) as response:
-                    self._opened(response)
+                    # Without an attempt, the response is empty and its offset has no meaning.
+                    if "GoDocker-Log-Attempt" in response.headers:
+                        self.offset = int(response.headers["GoDocker-Log-Offset"])
                     async for part in response.aiter_bytes():
                         self.offset += len(part)
                         resumes = 0
@@ -58,39 +58,6 @@ class _Stream:
                 if resumes > RESUMES_MAX:
                     raise UnavailableError(f"{self._url} is interrupted: {error!r}") from error
                 await sleep(RESUME_DELAY_SECONDS)
-
-    def _prepare(self) -> None:
-        """Adds `offset` to the request."""
-        raise NotImplementedError
-
-    def _opened(self, response: httpx.Response) -> None:
-        """Reads the headers of a response."""
-        raise NotImplementedError
-
-
-class LogStream(_Stream):
-    """The output of an attempt."""
-
-    def _prepare(self) -> None:
-        self._query = self._query.set("offset", self.offset)
-
-    def _opened(self, response: httpx.Response) -> None:
-        # Without an attempt, the response is empty and its offset has no meaning.
-        if "GoDocker-Log-Attempt" in response.headers:
-            self.offset = int(response.headers["GoDocker-Log-Offset"])
-
-
-class FileStream(_Stream):
-    """The content of a file."""
-
-    def _prepare(self) -> None:
-        if self.offset:
-            self._headers["Range"] = f"bytes={self.offset}-"
-
-    def _opened(self, response: httpx.Response) -> None:
-        if self.offset and response.status_code != httpx.codes.PARTIAL_CONTENT:
-            raise Error(f"{self._query['path']} has changed during the download: try again")
-        self._headers["If-Range"] = response.headers["ETag"]
 
 
 async def read_records(

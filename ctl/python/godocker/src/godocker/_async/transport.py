@@ -17,7 +17,7 @@ BACKOFF_MAX_SECONDS = 2.0
 STREAM = "godocker.stream"
 # Extension of a request that has no further effect when it is sent again.
 REPEATABLE = "godocker.repeatable"
-# Asks for the fields of jobs and file records that earlier clients do not get.
+# The revision of the REST API that this package knows.
 REVISION_HEADERS = {"GoDocker-Revision": "4"}
 # The request has changed nothing.
 REFUSED_STATUSES = (429, 503)
@@ -25,6 +25,12 @@ REFUSED_STATUSES = (429, 503)
 AMBIGUOUS_STATUSES = (502, 504)
 
 log = logging.getLogger("godocker")
+
+
+class Connection(httpx.AsyncClient):
+    """The requests to a cluster. `config` lets goctl reach the same one."""
+
+    config: Config
 
 
 class Failover(httpx.AsyncBaseTransport):

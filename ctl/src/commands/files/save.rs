@@ -1,0 +1,119 @@
+//! `files save`: the download of the Python package. Unlike that of `files get`, its target is
+//! never a parent, and it replaces older files.
+
+use std::path::Path;
+
+use api_types::files::record::{FileRecordKind, TaskFilesQuery};
+use api_types::jobs::JobRef;
+
+use super::download::{Download, MoveAside, Others, Overwrite};
+use super::{check_single_task, get_file, is_folder_or_array};
+use crate::args::files::{AttemptArgs, Get, Save};
+use crate::client::records::RecordStream;
+use crate::error::CliError;
+use crate::output::warn_once;
+use crate::resolve;
+use crate::session::Session;
+use crate::upload::results::Target;
+
+pub(super) async fn save(session: &Session, args: &Save) -> Result<(), CliError> {
+    let client = session.client()?;
+    let job = resolve::one(client, &args.job).await?;
+    if !Box::pin(save_file(session, job, args)).await? {
+        Box::pin(save_records(session, job, args)).await?;
+    }
+    if is_result(args)
+        && let Some(doubt) = Box::pin(check_single_task(client, job)).await?
+        && args.states.is_none()
+    {
+        warn_once(&doubt);
+    }
+    Ok(())
+}
+
+/// Returns false if the path is no single file of one task.
+async fn save_file(session: &Session, job: JobRef, args: &Save) -> Result<bool, CliError> {
+    let has_selection = args.indices.is_some() || args.states.is_some();
+    if has_selection || args.path.is_empty() || args.target.is_dir() {
+        return Ok(false);
+    }
+    let get = Get {
+        attempt_args: AttemptArgs {
+            job: args.job.clone(),
+            attempt: None,
+        },
+        path: args.path.clone(),
+        // `-` would be standard output.
+        to: Some(Path::new(".").join(&args.target)),
+        force: true,
+        move_aside: false,
+        no_move_aside: false,
+        allow_failed_results: true,
+        allow_outdated_results: args.allow_outdated,
+    };
+    match Box::pin(get_file(session, job, &get)).await {
+        Err(error) if is_folder_or_array(&error) => return Ok(false),
+        done => done?,
+    }
+    if is_result(args) && Box::pin(is_input(session, job, &args.path)).await? {
+        let path = &args.path;
+        warn_once(&format!("job {job} has got {path}, and not written it"));
+    }
+    Ok(true)
+}
+
+async fn save_records(session: &Session, job: JobRef, args: &Save) -> Result<(), CliError> {
+    let move_aside = if args.no_supersede && !args.move_aside {
+        MoveAside::Corrected
+    } else {
+        MoveAside::of(args.move_aside, args.no_move_aside)
+    };
+    let download = Download {
+        from: args.path.clone(),
+        to: args.target.clone(),
+        overwrite: if args.force {
+            Overwrite::Always
+        } else {
+            Overwrite::UnlessNewer
+        },
+        others: Others {
+            move_aside,
+            ..Others::default()
+        },
+        allows_unsuccessful: args.states.is_some() || !is_result(args),
+        allows_outdated: args.allow_outdated || !is_result(args) && !args.path.is_empty(),
+        warns_of_inputs: true,
+    };
+    let query = TaskFilesQuery {
+        tasks: args.indices.clone(),
+        state: args.states.clone(),
+        ..TaskFilesQuery::default()
+    };
+    let has_name = args.target.file_name().is_some();
+    let folder = has_name.then(|| Target::before_download(&args.target));
+    let downloaded = download.of_tasks(session, job, query).await;
+    if let Some(folder) = folder {
+        folder.mark();
+    }
+    downloaded
+}
+
+async fn is_input(session: &Session, job: JobRef, path: &str) -> Result<bool, CliError> {
+    let query = TaskFilesQuery {
+        path: Some(path.into()),
+        only_names: Some(true),
+        ..TaskFilesQuery::default()
+    };
+    let route = format!("/jobs/{job}/tasks/files");
+    let mut records = RecordStream::open(session.client()?, route, &query).await?;
+    while let Some((record, _)) = records.next().await? {
+        if record.kind == FileRecordKind::File {
+            return Ok(record.input);
+        }
+    }
+    Ok(false)
+}
+
+fn is_result(args: &Save) -> bool {
+    Path::new(&args.path).starts_with("work")
+}
