@@ -479,6 +479,16 @@ def test_python_moves_all_remains_of_a_failed_run(study):
     assert study.files() == {"n.txt": "1"}
 
 
+def test_python_warns_of_a_job_that_still_runs(study):
+    job = study.submit("--wrap", "echo 1 > part; echo written; exec sleep 600")
+    wait_until(lambda: study.site.job(job)["state"] == "running", "it runs")
+    wait_until(lambda: "written" in study.goctl("logs", job).stdout, "it has written")
+    for path in "work/part", "":
+        said = study.python(f"cluster.job({job}).download('{path}', 'copy{len(path)}')").stderr
+        assert "not finished" in said
+    study.goctl("cancel", job)
+
+
 class Goctl:
     """The steps of the model that fill the folder. `status` is the exit code of goctl."""
 

@@ -316,13 +316,17 @@ impl Download {
 
     /// True if an earlier download may have left something that this one need not transfer.
     pub fn may_have_files(&self) -> bool {
+        self.to.exists() || self.folder_of_array().exists() || partial::path_of(&self.to).exists()
+    }
+
+    /// Where the files go if the path is a single file in each task of an array.
+    pub fn folder_of_array(&self) -> PathBuf {
         let single_file = FileRecord {
             kind: FileRecordKind::File,
             path: self.from.clone(),
             ..FileRecord::default()
         };
-        let (folder_of_array, _) = place(&self.to, Some(""), &single_file, PathBuf::new());
-        self.to.exists() || folder_of_array.exists() || partial::path_of(&self.to).exists()
+        place(&self.to, Some(""), &single_file, PathBuf::new()).0
     }
 
     /// True for a partial file in a folder of a volume, also if it cannot be read.

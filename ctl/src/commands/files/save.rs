@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use api_types::files::record::{FileRecordKind, TaskFilesQuery};
-use api_types::jobs::JobRef;
+use api_types::jobs::{Job, JobRef};
 
 use super::download::{Download, MoveAside, Others, Overwrite};
 use super::{check_single_task, get_file, is_folder_or_array};
@@ -19,16 +19,36 @@ use crate::upload::results::Target;
 pub(super) async fn save(session: &Session, args: &Save) -> Result<(), CliError> {
     let client = session.client()?;
     let job = resolve::one(client, &args.job).await?;
+    let has_results = is_result(args) || args.path.is_empty();
+    if has_results && args.states.is_none() {
+        warn_of_state(&resolve::job(client, job).await?, job, args);
+    }
     if !Box::pin(save_file(session, job, args)).await? {
         Box::pin(save_records(session, job, args)).await?;
     }
-    if is_result(args)
+    if has_results
         && let Some(doubt) = Box::pin(check_single_task(client, job)).await?
         && args.states.is_none()
     {
         warn_once(&doubt);
     }
     Ok(())
+}
+
+/// Call it before the transfer, during which the job may finish.
+fn warn_of_state(status: &Job, job: JobRef, args: &Save) {
+    let is_array = job.task.is_none() && status.array.is_some();
+    if !is_array && !status.state.is_finished() {
+        warn_once(&format!(
+            "{job}: not finished, so these files may be incomplete or wrong"
+        ));
+    }
+    let mut lineage = status.lineage.iter();
+    if is_array && args.path.is_empty() && lineage.any(|own| !own.repaired_by.is_empty()) {
+        warn_once(&format!(
+            "this leaves out the repairs of job {job}: download work to get them"
+        ));
+    }
 }
 
 /// Returns false if the path is no single file of one task.
@@ -90,11 +110,13 @@ async fn save_records(session: &Session, job: JobRef, args: &Save) -> Result<(),
         ..TaskFilesQuery::default()
     };
     let has_name = args.target.file_name().is_some();
-    let folder = has_name.then(|| Target::before_download(&args.target));
+    let of_array = download.folder_of_array();
+    let folders = [
+        has_name.then(|| Target::before_download(&args.target)),
+        (!of_array.exists()).then(|| Target::before_download(&of_array)),
+    ];
     let downloaded = download.of_tasks(session, job, query).await;
-    if let Some(folder) = folder {
-        folder.mark();
-    }
+    folders.into_iter().flatten().for_each(Target::mark);
     downloaded
 }
 

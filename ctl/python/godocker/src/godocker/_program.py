@@ -85,6 +85,8 @@ def to_error(said: dict[str, Any], options: Collection[str]) -> Error:
         )
     if said["field"] == "--allow-outdated-results":
         return OutdatedError(f"{message}; allow_outdated=True gets them anyway")
+    if said["status"] in (502, 503, 504):
+        return UnavailableError(message)
     if said["status"] and said["code"] not in LOCAL_ERRORS:
         problem = {"code": said["code"], "detail": message, "field": field, "hint": hint}
         problem |= {"errors": said["errors"], "request_id": said["request_id"]}

@@ -2,10 +2,13 @@
 
 import json
 import logging
+import os
+import signal
 import subprocess
 import tempfile
 from asyncio import sleep
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any
@@ -15,6 +18,7 @@ from .._program import environment, find_goctl, to_error
 
 # Polling needs no thread, and works in the event loop of a notebook on Windows too.
 POLL_SECONDS = 0.02
+STOP_SECONDS = 2
 
 log = logging.getLogger("godocker")
 
@@ -50,12 +54,23 @@ async def run_goctl(
             try:
                 error = await _follow(process, messages, is_quiet=bool(options.get("quiet")))
             finally:
-                process.kill()
-                process.wait()
+                _stop(process)
         if error:
             raise to_error(error, options)
         text = printed.read_text(encoding="utf-8")
     return Outcome(process.returncode, json.JSONDecoder().raw_decode(text)[0] if text else None)
+
+
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    """Interrupts it first, so that a download can mark its folder and close its receipt."""
+    try:
+        if os.name != "nt":
+            process.send_signal(signal.SIGINT)
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(STOP_SECONDS)
+    finally:
+        process.kill()
+        process.wait()
 
 
 def _flags(options: Mapping[str, bool | Sequence[str]]) -> Iterator[str]:

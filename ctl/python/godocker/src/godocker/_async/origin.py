@@ -11,6 +11,8 @@ import httpx
 from ..errors import ApiError, Error, OutdatedError
 from .transport import REVISION_HEADERS
 
+UNCHECKED = "could not check whether the results of job %s are outdated: %s"
+
 Json = dict[str, Any]
 
 log = logging.getLogger("godocker")
@@ -27,16 +29,15 @@ async def check_currency(
         tasks = indices if task is None else str(task)
         query = {"tasks": tasks} if tasks else {}
         provenance = (await http.get(f"/api/v1/jobs/{id}/provenance", params=query)).json()
-        newer = await _newest_repair(http, job, task)
     except Error as error:
-        log.warning("could not check whether the results of job %s are outdated: %s", id, error)
+        log.warning(UNCHECKED, id, error)
         return
     warnings = provenance.get("warnings", [])
     if provenance.get("is_outdated") and not allow_outdated:
         raise OutdatedError(f"{warnings[0]}; allow_outdated=True gets them anyway")
     for warning in warnings:
         log.warning("%s", warning)
-    if newer:
+    if newer := await _newest_repair(http, job, task):
         own = id if task is None else f"{id}_{task}"
         log.warning("the newest result of %s is that of %s", own, newer)
 
@@ -61,8 +62,8 @@ async def _newest_repair(http: httpx.AsyncClient, job: Json, task: int | None) -
         try:
             if (await get_job(http, newer))["state"] == "succeeded":
                 return newer
-        except ApiError as error:
+        except Error as error:
             # A repair has only some of the tasks.
-            if error.status != httpx.codes.NOT_FOUND:
-                raise
+            if not isinstance(error, ApiError) or error.status != httpx.codes.NOT_FOUND:
+                log.warning(UNCHECKED, job["id"], error)
     return None
