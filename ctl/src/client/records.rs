@@ -154,6 +154,13 @@ impl<'a> RecordStream<'a> {
                 && let Ok(Some(chunk)) = response.chunk().await
             {
                 self.buffer.extend_from_slice(&chunk);
+            } else if let Some(header) = &mut self.header
+                && header.kind == FileRecordKind::File
+                && !self.buffer.is_empty()
+            {
+                // A connection that breaks within each section must still make progress.
+                header.length = self.buffer.len();
+                self.response = None;
             } else if interrupted_at.get_or_insert_with(Instant::now).elapsed() > OUTAGE_TIMEOUT {
                 return Err(CliError::new(
                     ErrorKind::Unreachable,

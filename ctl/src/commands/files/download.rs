@@ -4,6 +4,7 @@ pub mod awaited;
 mod earlier;
 mod jobs;
 mod names;
+mod single_file;
 #[cfg(test)]
 mod tests;
 mod unfinished;
@@ -15,7 +16,6 @@ use std::mem::take;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api_types::files::FileQuery;
 use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
 use api_types::jobs::JobRef;
 use bytes::Bytes;
@@ -25,12 +25,12 @@ use self::earlier::Earlier;
 pub use self::earlier::{MoveAside, Others};
 use self::jobs::Jobs;
 use self::names::Names;
+pub(super) use self::single_file::add_receipt;
 use self::unfinished::Unfinished;
 use super::missing::Missing;
 use crate::args::job::Results;
 use crate::checksums::Hasher;
 use crate::client::records::RecordStream;
-use crate::client::{Client, Request};
 use crate::commands::jobs::wait::or_interrupt;
 use crate::error::{CliError, ErrorKind};
 use crate::local_files::{self, is_file_name, partial, stays_inside};
@@ -199,49 +199,6 @@ fn record_path(path: &str) -> String {
     } else {
         format!("work/{}", path.replace('\\', "\\x5c"))
     }
-}
-
-/// Records the origin of a single file, if it is a result and its task has finished.
-pub(super) async fn add_receipt(
-    client: &Client,
-    id: JobRef,
-    file: FileQuery,
-    to: &Path,
-    sha256: Option<String>,
-) -> Option<()> {
-    let query = TaskFilesQuery {
-        path: Some(file.path.clone()),
-        attempt: file.attempt,
-        only_names: Some(true),
-        only_written: Some(true),
-        ..TaskFilesQuery::default()
-    };
-    let request = Request::get(format!("/jobs/{id}/tasks/files"))
-        .query(&query)
-        .ok()?;
-    let text = client.send(&request).await.ok()?.text().await.ok()?;
-    let mut records = text.lines().flat_map(serde_json::from_str::<FileRecord>);
-    let task = records.next().filter(|task| !task.unfinished)?;
-    let size = to.metadata().ok()?.len();
-    let record = records
-        .next()
-        .filter(|record| record.kind == FileRecordKind::File && record.size_bytes == size)?;
-    let job = crate::resolve::job(client, id.job.into()).await.ok()?;
-    let found = provenance::of(client, &job, id, None).await;
-    let task = Jobs::new(client, &job, found, &file.path)
-        .await
-        .task(client, &task)
-        .await
-        .ok()?
-        .into();
-    let mut receipt = receipt::Receipt::open(to).ok()?;
-    // Unlike a result of `--download`, the next upload has it.
-    let entry = FileEntry {
-        task,
-        replaces_own: true,
-        ..file_entry(&record, sha256.or_else(|| receipt::sha256_of(to).ok())?)
-    };
-    receipt.add(to, entry).and_then(|()| receipt.close()).ok()
 }
 
 impl Download {
