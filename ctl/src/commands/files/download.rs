@@ -425,7 +425,8 @@ impl<'a> Writer<'a> {
             ));
         }
         if self.inputs > 0 && self.download.warns_of_inputs {
-            let (top, count) = (self.top.display(), self.inputs);
+            let top = self.top.display();
+            let count = self.inputs;
             warn_once(&format!(
                 "{top}: the job has got {count} of these files, and not written them"
             ));
@@ -558,9 +559,9 @@ impl<'a> Writer<'a> {
         if record.kind != FileRecordKind::Link || error.kind() == io::ErrorKind::AlreadyExists {
             self.refused += 1;
         }
-        let (task, reason) = (self.task.task, error.to_string());
+        let reason = error.to_string();
         self.missing
-            .add_path(task, ErrorKind::Failed, &record.path, &reason);
+            .add_path(self.task.task, ErrorKind::Failed, &record.path, &reason);
         self.skipped = Some(record.path);
         Ok(())
     }
@@ -751,9 +752,9 @@ impl<'a> Writer<'a> {
     /// Gives up a file whose last section has not arrived.
     fn abandon(&mut self) {
         if let Some(open) = self.open.take() {
-            let (task, reason) = (self.task.task, "it has changed during the download");
+            let reason = "it has changed during the download";
             self.missing
-                .add_path(task, ErrorKind::Failed, &open.record.path, reason);
+                .add_path(self.task.task, ErrorKind::Failed, &open.record.path, reason);
             open.discard();
         }
     }
