@@ -20,7 +20,7 @@ pub(crate) async fn read(
     Box::pin(client.request_json(&request.slow())).await
 }
 
-/// That of a job, or of its task `id`. A failure to ask becomes a warning.
+/// That of a job, or of its task `id`. If the cluster cannot tell, they count as outdated.
 pub(crate) async fn of(
     client: &Client,
     job: &Job,
@@ -37,12 +37,13 @@ pub(crate) async fn of(
                 "the results of job {id} may be outdated: {}",
                 error.message
             )],
+            is_outdated: true,
             ..Provenance::default()
         },
     }
 }
 
-/// Fails if the results of a job, or of its task `id`, are known to be outdated.
+/// Fails if the results of a job, or of its task `id`, are outdated.
 pub(crate) async fn require_current(client: &Client, id: JobRef) -> Result<(), CliError> {
     let job = crate::resolve::job(client, id.job.into()).await?;
     refuse_outdated(&of(client, &job, id, None).await, id)
