@@ -131,6 +131,50 @@ def test_probe_tells_an_export_from_a_copy_and_only_if_it_may_write(site, is_sha
         site.on("process2", f"umount -l {name}")
 
 
+@pytest.mark.parametrize(
+    "name, cause", [("fuse", "does not record each write"), ("copies", "different copies")]
+)
+def test_study_refuses_large_inputs_whose_changes_the_volume_cannot_tell(site, name, cause):
+    nodes = NODES if name == "copies" else NODES[:1]
+
+    def on_all(script):
+        for node in nodes:
+            site.on(node, f"cd {name}; {script}")
+
+    def study(path, *options, code=0):
+        step = ["--study", f"{name}-{path}", "--watch", "none", "--input", f"{name}/{path}"]
+        return site.run(*step, *options, "--", "tail", "-n1", path, code=code)
+
+    if name == "fuse":
+        site.on("process1", "mkdir fuse fuse.real; bindfs fuse.real fuse")
+    try:
+        site.volume(name, nodes=nodes)
+        site.wait_volume(name, nodes=nodes)
+        on_all("echo one > small; seq 60000 > large; touch -d 2020-01-01 small large")
+        assert study("small").endswith("one")
+        on_all("echo two > small; touch -d 2020-01-01 small")
+        assert study("small").endswith("two")
+
+        refusal = study("large", code=125)
+        assert cause in refusal and f"volume set {name} --trust-times" in refusal
+        plain = ["-q", "--mem", "64M", "--wait", "--input", f"{name}/large", "--", "true"]
+        job = site.goctl("alice", "submit", *plain)
+        assert cause in site.goctl("alice", "rerun", "--changed", job, code=9)
+        site.goctl("alice", "rerun", "--changed", "--accept", job)
+
+        site.admin("volume", "set", name, "--trust-times")
+        assert study("large").endswith("60000")
+        jobs = site.goctl("alice", "ps", "--all", "-q")
+        on_all("chmod 444 large; touch other")
+        study("large")
+        assert site.goctl("alice", "ps", "--all", "-q") == jobs
+        on_all("seq 60001 > large")
+        assert study("large").endswith("60001")
+    finally:
+        site.admin("volume", "rm", "-y", name)
+        site.on("process1", f"! mountpoint -q {name} || umount -l {name}")
+
+
 def test_nodes_create_the_directory_of_each_user(site):
     site.volume("cache", "--rw", "--create-dirs", below="/$USER/models")
     site.run("--only-nodes", "process1", "-v", "cache", "--", "touch", "/mnt/n")

@@ -50,5 +50,5 @@ mod walk;
 pub use error::{InvalidPath, PathError};
 pub use tree::{
     ArchiveSummary, CopyOptions, Format, MemberHeader, Metadata, OpenedFile, Page, PendingSyncs,
-    Root, SKIPPED_FILES_NAME, Unwritable, Usage, file_usage, remove_all,
+    Root, SKIPPED_FILES_NAME, Survey, Unwritable, Usage, file_usage, remove_all,
 };

@@ -35,7 +35,7 @@ use crate::openat::{
 use crate::resolve::open_root;
 
 pub use archive::{ArchiveSummary, Format, SKIPPED_FILES_NAME};
-pub use copy::{CopyOptions, MemberHeader, Metadata, Unwritable};
+pub use copy::{CopyOptions, MemberHeader, Metadata, Survey, Unwritable};
 pub(crate) use layer::is_evicted;
 pub use list::Page;
 pub use read::OpenedFile;

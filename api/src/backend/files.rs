@@ -94,7 +94,7 @@ pub trait FileBackend: Send + Sync {
         &self,
         volume: FileRef,
         paths: Vec<String>,
-    ) -> Result<Vec<model::files::fingerprint::Fingerprint>, BackendError>;
+    ) -> Result<model::files::fingerprint::Fingerprints, BackendError>;
 }
 
 /// The blobs of complete uploads that a head lacks.

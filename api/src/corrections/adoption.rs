@@ -137,7 +137,12 @@ pub(crate) async fn adopt(
                 .sheet,
         ));
     }
-    Box::pin(planning.records.find_changed_inputs(&caller, &adopted)).await?;
+    Box::pin(
+        planning
+            .records
+            .find_changed_inputs(&caller, &adopted, false),
+    )
+    .await?;
     let Records {
         study: earlier,
         stored,

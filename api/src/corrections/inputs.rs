@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use corrections::Origin;
 use model::JobId;
-use model::files::fingerprint::{Fingerprint, InputsDigest};
+use model::files::fingerprint::{ExpectedInputs, Fingerprint};
 use model::files::staging::Location;
 use model::files::staging::rows::TaskRow;
 use model::jobs::spec::JobSpec;
@@ -18,7 +18,9 @@ use crate::files::uploads::job_rows::Rows;
 use crate::service::blocking;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::study::files::{fingerprints, has_one_copy, is_after, volume_inputs, with_other_inputs};
+use crate::study::files::{
+    fingerprints, is_after, shared_detail, volume_inputs, with_other_inputs,
+};
 
 /// The inputs of all tasks, and their bytes.
 const INPUTS_MAX: u64 = 2_000_000;
@@ -33,6 +35,8 @@ struct Inputs {
     tasks: Vec<(u32, Vec<usize>)>,
     count: u64,
     bytes: u64,
+    /// True if the user accepts their changes, and so also those that go unnoticed.
+    are_accepted: bool,
 }
 
 impl Records<'_> {
@@ -51,8 +55,12 @@ impl Records<'_> {
         &mut self,
         caller: &Caller,
         steps: &[JobId],
+        are_accepted: bool,
     ) -> Result<(), Error> {
-        let mut all = Inputs::default();
+        let mut all = Inputs {
+            are_accepted,
+            ..Inputs::default()
+        };
         for &step in steps {
             let study = self.study.clone();
             let origins = blocking::run_if(true, move || study.origins(step)).await?;
@@ -85,7 +93,10 @@ impl Inputs {
         for (path, position) in &positions {
             paths[*position] = path;
         }
-        let found = fingerprints(caller, project, &paths).await?;
+        let is_exact = !self.are_accepted;
+        // Not every task has a record of what it has read, so small inputs need their ctime too.
+        let needs_stamps = |_, found: &Fingerprint| is_exact && *found != Fingerprint::Missing;
+        let found = fingerprints(caller, project, &paths, needs_stamps).await?;
         let state = caller.service.local_snapshot().data;
         let mut changed = Vec::new();
         let mut expected = Vec::new();
@@ -94,13 +105,10 @@ impl Inputs {
             let Some(origin) = origins.get(&index).filter(|origin| origin.holder == job) else {
                 continue;
             };
-            let mut all = Some(InputsDigest::default());
+            let mut all = Some(ExpectedInputs::default());
             let mut newest = 0;
             let mut newest_folder = 0;
             for position in own {
-                if !has_one_copy(&state, paths[position]) {
-                    all = None;
-                }
                 match found[position] {
                     // Raw data may be archived.
                     Fingerprint::Missing => all = None,
@@ -111,7 +119,8 @@ impl Inputs {
                         folders_changed_at,
                         ..
                     } => {
-                        all = all.map(|earlier| earlier.then(digest));
+                        let detail = shared_detail(&state, paths[position]);
+                        all = all.map(|earlier| earlier.then(digest, detail));
                         newest = newest.max(changed_at);
                         newest_folder = newest_folder.max(folders_changed_at);
                     }

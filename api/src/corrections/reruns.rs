@@ -354,7 +354,11 @@ impl<'a> Planning<'a> {
         compared.sort_unstable();
         compared.dedup();
         if self.snapshot.data.meta().version >= STUDIES_VERSION {
-            Box::pin(self.records.find_changed_inputs(self.caller, &compared)).await?;
+            Box::pin(
+                self.records
+                    .find_changed_inputs(self.caller, &compared, accepts),
+            )
+            .await?;
         } else if !accepts && compared.iter().any(|job| self.records.reads_volumes(*job)) {
             let detail = "until the cluster is upgraded, it cannot compare the files of --input";
             return Err(Error::conflict(

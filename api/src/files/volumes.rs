@@ -74,6 +74,7 @@ pub(crate) async fn put_volume(
             home: request.node.or(old.home).filter(|name| !name.is_empty()),
             is_assumed_shared: request.assume_shared.unwrap_or(old.is_assumed_shared),
             creates_dirs: request.create_dirs.unwrap_or(old.creates_dirs),
+            trusts_times: request.trust_times.unwrap_or(old.trusts_times),
             ..VolumeNodes::default()
         },
         access: match request.access {
@@ -186,6 +187,7 @@ fn volume_to_api(
         node: volume.nodes.home.clone(),
         assume_shared: volume.nodes.is_assumed_shared,
         create_dirs: volume.nodes.creates_dirs,
+        trust_times: volume.nodes.trusts_times,
         shared: (sharing != Sharing::Unknown && !found.is_empty())
             .then_some(sharing == Sharing::Same),
         node_count: (found.len() + missing.len() > 0).then_some(found.len() as u64),

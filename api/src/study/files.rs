@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::files::record::VolumeFilesQuery;
 use futures_util::{StreamExt, stream};
-use model::files::fingerprint::{Fingerprint, InputsDigest};
+use model::files::fingerprint::{Detail, ExpectedInputs, Fingerprint, has_stamps};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Location, VolumePath};
 use model::files::volume_view::Sharing;
@@ -15,7 +15,7 @@ use study::File;
 use super::checks::invalid;
 use crate::files::volumes::volume_files;
 use crate::service::caller::Caller;
-use crate::service::error::Error;
+use crate::service::error::{Code, Error};
 
 /// The paths of one study, and their bytes.
 const PATHS_MAX: usize = 2_000_000;
@@ -100,11 +100,13 @@ pub(crate) fn volume_inputs(spec: &JobSpec, row: &TaskRow<'_>) -> Result<Vec<Str
     Ok(sources)
 }
 
-/// Asks the nodes about these `VOLUME/PATH`, as the caller sees them in a project.
+/// Asks the nodes about these `VOLUME/PATH`, as the caller sees them in a project. Refuses a path
+/// for which `needs_stamps` is true, if its volume has none that count.
 pub(crate) async fn fingerprints(
     caller: &Caller,
     project: &str,
     paths: &[&str],
+    needs_stamps: impl Fn(usize, &Fingerprint) -> bool,
 ) -> Result<Vec<Fingerprint>, Error> {
     let mut by_volume = BTreeMap::<_, Vec<usize>>::new();
     for (position, path) in paths.iter().enumerate() {
@@ -118,7 +120,7 @@ pub(crate) async fn fingerprints(
     let mut all = vec![Fingerprint::Missing; paths.len()];
     for (volume, positions) in by_volume {
         let directory = volume_files::Directory::find(caller, volume, &query).await?;
-        let has_copies = !has_one_copy(&caller.service.local_snapshot().data, volume);
+        let state = caller.service.local_snapshot().data;
         let below = |at: &usize| VolumePath::split(paths[*at]).path.trim_end_matches('/');
         let longest = positions.iter().map(|at| below(at).len()).max();
         let count = ASKED_BYTES_MAX / longest.unwrap_or_default().max(1);
@@ -130,9 +132,18 @@ pub(crate) async fn fingerprints(
         let mut answers = stream::iter(requests).buffered(REQUESTS_MAX);
         let mut positions = positions.iter();
         while let Some(answer) = answers.next().await {
-            for (mut found, at) in answer?.into_iter().zip(&mut positions) {
-                if has_copies && let Fingerprint::Found { digest, .. } = &mut found {
-                    *digest = study::without_identity(*digest);
+            let answer = answer?;
+            let doubt = lack_of_stamps(&state, volume, answer.has_stamps);
+            let trusts_times = trusts_times(&state, volume);
+            for (mut found, at) in answer.paths.into_iter().zip(&mut positions) {
+                if trusts_times {
+                    if let Fingerprint::Found { digest, .. } = &mut found {
+                        *digest = Detail::Times.of(*digest);
+                    }
+                } else if let Some(cause) = doubt
+                    && needs_stamps(*at, &found)
+                {
+                    return Err(cannot_compare(paths[*at], cause));
                 }
                 all[*at] = found;
             }
@@ -141,10 +152,51 @@ pub(crate) async fn fingerprints(
     Ok(all)
 }
 
+/// True if a node has not read a path, since it is large.
+fn is_unread(found: &Fingerprint) -> bool {
+    matches!(found, Fingerprint::Found { digest, .. } if has_stamps(*digest))
+}
+
+/// Why the stamps that a node has found on a volume may miss a change.
+fn lack_of_stamps(state: &State, volume: &str, has_stamps: bool) -> Option<&'static str> {
+    if !has_stamps {
+        return Some("its file system does not record each write");
+    }
+    (!has_one_copy(state, volume)).then_some("the nodes may have different copies of it")
+}
+
+fn cannot_compare(path: &str, cause: &str) -> Error {
+    let volume = VolumePath::split(path).volume;
+    Error::new(
+        Code::Conflict,
+        format!("a change of {path:.200} could go unnoticed: {cause}"),
+        format!(
+            "use another volume, or ask an administrator to let size and time decide: goctl admin \
+             volume set {volume} --trust-times"
+        ),
+    )
+}
+
+fn trusts_times(state: &State, path: &str) -> bool {
+    let volume = state.volume(VolumePath::split(path).volume);
+    volume.is_some_and(|volume| volume.nodes.trusts_times)
+}
+
+/// How much of the digest of a path is the same on each node, and counts.
+pub(crate) fn shared_detail(state: &State, path: &str) -> Detail {
+    if !has_one_copy(state, path) {
+        Detail::Content
+    } else if trusts_times(state, path) {
+        Detail::Times
+    } else {
+        Detail::Stamps
+    }
+}
+
 /// The finished tasks among these that have recorded other inputs than the given ones.
 pub(crate) async fn with_other_inputs(
     caller: &Caller,
-    expected: &[(TaskId, InputsDigest)],
+    expected: &[(TaskId, ExpectedInputs)],
 ) -> Result<Vec<TaskId>, Error> {
     let mut found = Vec::new();
     for part in expected.chunks(ASKED_PATHS_MAX) {
@@ -152,7 +204,7 @@ pub(crate) async fn with_other_inputs(
         let attempts = caller.service.results.final_attempts(&tasks).await?;
         for ((task, digest), attempt) in part.iter().zip(attempts) {
             let recorded = attempt.and_then(|attempt| attempt.results?.inputs);
-            if recorded.is_some_and(|recorded| recorded != *digest) {
+            if recorded.is_some_and(|recorded| !digest.matches(recorded)) {
                 found.push(*task);
             }
         }
@@ -189,7 +241,7 @@ fn fullest_folder(paths: &BTreeSet<String>) -> Option<String> {
 }
 
 /// False if nodes have copies of the volume of this path, whose files have times of their own.
-pub(crate) fn has_one_copy(state: &State, path: &str) -> bool {
+pub(super) fn has_one_copy(state: &State, path: &str) -> bool {
     state
         .volume(VolumePath::split(path).volume)
         .is_some_and(|volume| {
@@ -296,7 +348,11 @@ impl Paths {
         let mut found = Vec::new();
         for paths in self.all.chunk_by(|one, next| one.step == next.step) {
             let texts = Vec::from_iter(paths.iter().map(|path| path.text.as_str()));
-            found.extend(fingerprints(caller, &self.steps[paths[0].step].project, &texts).await?);
+            let project = &self.steps[paths[0].step].project;
+            // Only its ctime tells that an output was edited.
+            let needs_stamps =
+                |at: usize, found: &Fingerprint| paths[at].usage.is_output() || is_unread(found);
+            found.extend(fingerprints(caller, project, &texts, needs_stamps).await?);
         }
         let mut all = Examined {
             files: Vec::new(),

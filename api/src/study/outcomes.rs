@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api_types::jobs::JobState;
 use api_types::studies::StudyMode;
-use model::files::fingerprint::InputsDigest;
+use model::files::fingerprint::ExpectedInputs;
 use model::files::lineage::Relatives;
 use model::jobs::attempt::AttemptResult;
 use model::jobs::dependency::Parent;
@@ -14,7 +14,7 @@ use model::jobs::spec::JobSpec;
 use model::{JobId, State, Timestamp};
 use study::{Declaration, File, Keys, Outcome, Place, Plan, Reason, Runs, Verdict};
 
-use super::files::{has_one_copy, is_after, with_other_inputs};
+use super::files::{is_after, shared_detail, with_other_inputs};
 use crate::files::consumers::availability::{Needs, unavailable_tasks};
 use crate::jobs::record::StoredJob;
 use crate::service::Snapshot;
@@ -239,22 +239,19 @@ impl Outcomes {
     }
 }
 
-/// What a task of a job would record. `None` without paths on volumes, if one of them is gone, or
-/// if it depends on the node.
+/// What a task of a job would record. `None` without paths on volumes, or if one is gone.
 fn digest_of(
     state: &State,
     job: &JobSpec,
     on_volumes: &[File],
     inputs: &[usize],
-) -> Option<InputsDigest> {
+) -> Option<ExpectedInputs> {
     let step = job.attachments().lineage().step.as_ref()?;
-    let mut all = None::<InputsDigest>;
+    let mut all = None::<ExpectedInputs>;
     for file in inputs.iter().filter_map(|file| on_volumes.get(*file)) {
-        if !has_one_copy(state, &file.path) {
-            return None;
-        }
         if !step.is_written(&file.path) {
-            all = Some(all.unwrap_or_default().then(file.fingerprint?));
+            let detail = shared_detail(state, &file.path);
+            all = Some(all.unwrap_or_default().then(file.fingerprint?, detail));
         }
     }
     all

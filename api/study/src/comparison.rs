@@ -1,5 +1,7 @@
 //! Compares what a task would get with what an earlier run got. Studies and corrections share it.
 
+use primitives::fingerprint::Detail;
+
 use crate::{Digest, Outcome};
 
 /// All that a task gets.
@@ -9,7 +11,7 @@ pub struct Key<'a> {
     pub row: Digest,
     /// Equal for equal recipes.
     pub recipe: usize,
-    /// The fingerprint of each input. Its second half is zero if nothing identifies its files.
+    /// The fingerprint of each input.
     pub inputs: &'a [Digest],
     /// For each result that it takes, a digest of the runs behind it.
     pub taken: &'a [Digest],
@@ -59,15 +61,9 @@ pub fn differences(
         .chain(outcome)
 }
 
-/// A fingerprint without the half that identifies its files, for copies that have different inodes.
-pub fn without_identity(mut fingerprint: Digest) -> Digest {
-    fingerprint[8..].fill(0);
-    fingerprint
-}
-
-/// The identities count only if both have one. A volume gains or loses them as nodes join.
+/// Stamps count only if both have them, since an administrator can turn them off and on.
 fn is_same_input(new: Digest, old: Digest) -> bool {
-    new == old || new == without_identity(old) || without_identity(new) == old
+    new == old || new == Detail::Times.of(old) || Detail::Times.of(new) == old
 }
 
 fn differing(new: &[Digest], old: &[Digest]) -> impl Iterator<Item = usize> {
@@ -79,12 +75,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identity_counts_only_if_both_inputs_have_one() {
-        let input = |described: u128, identity: u128| (described << 64 | identity).to_be_bytes();
-        assert!(!is_same_input(input(1, 7), input(1, 8)));
-        assert!(!is_same_input(input(1, 0), input(2, 0)));
-        assert!(!is_same_input(input(1, 7), input(2, 7)));
-        assert!(is_same_input(input(1, 0), input(1, 8)));
-        assert!(is_same_input(input(1, 7), input(1, 0)));
+    fn stamps_count_only_if_both_inputs_have_them() {
+        let input = |time, stamps| primitives::fingerprint::digest(1, time, stamps);
+        assert!(!is_same_input(input(1, Some(4)), input(1, Some(8))));
+        assert!(!is_same_input(input(1, None), input(2, None)));
+        assert!(!is_same_input(input(1, Some(4)), input(2, None)));
+        assert!(is_same_input(input(1, None), input(1, Some(8))));
+        assert!(is_same_input(input(1, Some(4)), input(1, None)));
     }
 }

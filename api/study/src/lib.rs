@@ -22,7 +22,7 @@ mod summary;
 mod tests;
 
 pub use adoption::{Adopted, adopt};
-pub use comparison::{Difference, Key, differences, without_identity};
+pub use comparison::{Difference, Key, differences};
 pub use declaration::{Declaration, File, Form, Order, Step, Taken, Task};
 pub use keys::{Keys, Place, Version};
 pub use plan::{Plan, StepPlan, Verdict, plan};

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use primitives::fingerprint::Detail;
+
 use crate::keys::{Record, VERSIONS_MAX};
 use crate::reason::listed;
 use crate::rows::{self, NewRow, OldRow};
 use crate::{
     Declaration, Digest, File, Form, Keys, Order, Place, Reason, Step, Taken, Task, digest,
 };
-use crate::{Difference, Key, Outcome, Runs, differences, without_identity};
+use crate::{Difference, Key, Outcome, Runs, differences};
 
 /// The records of earlier versions that a study has. Those of the oldest are forgotten.
 const EARLIER_RECORDS_MAX: usize = 500_000;
@@ -135,9 +137,9 @@ impl<'a> Pass<'a> {
                     if step.accepts_files {
                         accepted_inputs.extend(self.changed_inputs(task, &record, found));
                     }
-                    // An input that is gone, or has no identity now, keeps its fingerprint.
+                    // An input that is gone, or has no stamps now, keeps its fingerprint.
                     for (own, known) in record.inputs.iter_mut().zip(&found.inputs) {
-                        if *own == Digest::default() || *own == without_identity(*known) {
+                        if *own == Digest::default() || *own == Detail::Times.of(*known) {
                             *own = *known;
                         }
                     }
@@ -410,8 +412,17 @@ impl<'a> Pass<'a> {
             Difference::Row => Some(Reason::Row),
             Difference::Input(position) => {
                 let file = &self.study.files[task.inputs[position]];
+                let known = old.inputs.get(position).copied().unwrap_or_default();
+                let is_equal = |detail: Detail| detail.is_equal(new.inputs[position], known);
                 let is_archived = is_last && file.fingerprint.is_none();
-                (!is_archived && !is_accepted).then(|| Reason::Input(file.path.clone()))
+                let may_be_restored = is_equal(Detail::Content) || known == Digest::default();
+                if is_archived || (is_accepted && may_be_restored) {
+                    None
+                } else if is_equal(Detail::Times) {
+                    Some(Reason::Touched(file.path.clone()))
+                } else {
+                    Some(Reason::Input(file.path.clone()))
+                }
             }
             Difference::Taken(position) => {
                 let producer = &self.study.steps[task.takes[position].step];

@@ -22,6 +22,8 @@ pub enum Reason {
     Row,
     /// This input differs.
     Input(String),
+    /// This input has its size and time, but other stamps.
+    Touched(String),
     /// It has read other files than the plan had seen.
     Misread,
     /// It would take other runs of this step.
@@ -48,7 +50,8 @@ impl fmt::Display for Reason {
             Reason::Recipe(changes) => write!(out, "{changes}"),
             Reason::Row => write!(out, "its row has changed"),
             Reason::Input(path) => write!(out, "{path} has changed"),
-            Reason::Misread => write!(out, "its inputs were others when it ran"),
+            Reason::Touched(path) => write!(out, "{path} may have changed"),
+            Reason::Misread => write!(out, "a folder above its inputs was replaced while it ran"),
             Reason::Taken(step) => write!(out, "the results of {step} have changed"),
             Reason::Unsuccessful(state) => write!(out, "it has ended as {state}"),
             Reason::Lost => write!(out, "its results are gone"),

@@ -43,7 +43,7 @@ pub fn summary(study: &Declaration, step: &Step, plan: &StepPlan, runs: &dyn Run
     }
     if !plan.accepted_inputs.is_empty() {
         let paths = listed(&Vec::from_iter(plan.accepted_inputs.iter().cloned()));
-        notes.push(format!("accepted, although they have changed: {paths}"));
+        notes.push(format!("accepted as unchanged: {paths}"));
     }
     if !archived.is_empty() {
         let paths = listed(&Vec::from_iter(archived));
@@ -69,6 +69,11 @@ pub fn summary(study: &Declaration, step: &Step, plan: &StepPlan, runs: &dyn Run
         notes.push("partial: only the samples of the pilot".into());
     }
     let has = |wanted: fn(&Reason) -> bool| reasons.keys().any(|reason| wanted(reason));
+    if has(|it| matches!(it, Reason::Touched(_))) {
+        let note = "if those that may have changed were only restored or given other rights, \
+                    --accept-inputs keeps their tasks";
+        notes.push(note.into());
+    }
     let state = if has(|it| matches!(it, Reason::Unsuccessful(_))) {
         StepState::Failed
     } else if has(|it| matches!(it, Reason::Lost | Reason::Output(_))) || !missing.is_empty() {

@@ -6,6 +6,7 @@ extern crate alloc;
 
 pub mod encoding;
 mod enums;
+pub mod fingerprint;
 pub mod limits;
 pub mod mail;
 pub mod pem;

@@ -188,13 +188,13 @@ impl FileBackend for WorkerFiles {
         &self,
         volume: FileRef,
         paths: Vec<String>,
-    ) -> Result<Vec<model::files::fingerprint::Fingerprint>, BackendError> {
+    ) -> Result<model::files::fingerprint::Fingerprints, BackendError> {
         let count = paths.len();
         match self
             .request(volume, FileOperation::Fingerprints(paths))
             .await?
         {
-            (FilesResponse::Fingerprints(found), _) if found.len() == count => Ok(found),
+            (FilesResponse::Fingerprints(found), _) if found.paths.len() == count => Ok(found),
             (other, _) => Err(unexpected_response(&other)),
         }
     }

@@ -33,7 +33,7 @@ use rustix::io::Errno;
 
 use self::attributes::MODE_MASK;
 pub use self::member::MemberHeader;
-pub use self::metadata::Metadata;
+pub use self::metadata::{Metadata, Survey};
 pub use self::single::Unwritable;
 use self::writeback::Writeback;
 use super::Root;

@@ -74,7 +74,6 @@ impl Transfer {
 
 /// Describes one path of a volume.
 pub(super) fn examine(volume: &Root, source: VolumePath<'_>) -> Result<Sum, TransferError> {
-    let paths = [source.path.trim_end_matches('/').to_owned()];
-    let mut sums = volume.fold_metadata(&paths, Sum::add).map_err(describe)?;
-    sums.remove(0).map_err(describe)
+    let sum = volume.survey(|survey| Sum::of(survey, source.path.trim_end_matches('/')));
+    sum.flatten().map_err(describe)
 }

@@ -257,6 +257,10 @@ const VOLUME: &[Declaration] = &[
         .help("Let nodes create the directory of each user, for a path with $USER or $UID")
         .clap(yes_if_bare)
         .field(PATHS, 6, "Create the directory of each user"),
+    option("trust-times", "trust_times", YesNo)
+        .help("Take a large input with the same size and time for unchanged")
+        .clap(yes_if_bare)
+        .field(PATHS, 7, "Compare large inputs only by size and time"),
     access("", "access", MOUNTERS),
 ];
 

@@ -195,6 +195,7 @@ fn volume(state: &State, name: &str) -> Option<View> {
         "node": volume.nodes.home,
         "assume_shared": volume.nodes.is_assumed_shared,
         "create_dirs": volume.nodes.creates_dirs,
+        "trust_times": volume.nodes.trusts_times,
     });
     Some(View::new(format!("volume {name}"), fields))
 }

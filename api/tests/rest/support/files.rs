@@ -10,7 +10,7 @@ use api::backend::files::{
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use model::files::disk_usage::RemainingQuota;
-use model::files::fingerprint::Fingerprint;
+use model::files::fingerprint::{Fingerprint, Fingerprints};
 use model::files::record::{Record, RecordKind, RecordQuery, Section, log_name};
 use model::files::upload::Blob;
 use model::users::UserName;
@@ -60,8 +60,11 @@ impl FileBackend for MockFiles {
         &self,
         _: FileRef,
         paths: Vec<String>,
-    ) -> Result<Vec<Fingerprint>, BackendError> {
-        Ok(vec![Fingerprint::Missing; paths.len()])
+    ) -> Result<Fingerprints, BackendError> {
+        Ok(Fingerprints {
+            paths: vec![Fingerprint::Missing; paths.len()],
+            has_stamps: true,
+        })
     }
 
     async fn list(

@@ -29,6 +29,9 @@ pub struct Volume {
     /// True if nodes create the directory of each user.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub create_dirs: bool,
+    /// True if a large input with the same size and time counts as unchanged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trust_times: bool,
     /// Whether its nodes see the same files. Absent if that is not known.
     pub shared: Option<bool>,
     /// The number of nodes that have its directory. Absent until a node has looked for it.
@@ -78,6 +81,10 @@ pub struct VolumeRequest {
     /// Default: unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub create_dirs: Option<bool>,
+    /// True if a large input with the same size and time counts as unchanged.
+    /// Default: unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust_times: Option<bool>,
 }
 
 /// Query parameters of `POST /volumes/{name}/rescan`.

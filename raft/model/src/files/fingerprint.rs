@@ -1,7 +1,19 @@
-//! What a node says of a path on a volume, so that a study notices a change without reading it.
+//! What a node says of a path on a volume, so that a study notices each change (ADR 73).
 
 use alloc::string::String;
+use alloc::vec::Vec;
+
+pub use primitives::fingerprint::{Detail, digest, has_stamps};
 use serde::{Deserialize, Serialize};
+
+/// The answer of a node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Fingerprints {
+    /// One for each path.
+    pub paths: Vec<Fingerprint>,
+    /// False if one of their file systems may not record each write and each new name of a file.
+    pub has_stamps: bool,
+}
 
 /// A file, or a folder with all that is below it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -10,8 +22,7 @@ pub enum Fingerprint {
     Missing,
     /// It exists.
     Found {
-        /// The first half is of all names, of the size and the time of each file, and of the
-        /// targets of links. The second is of the inodes of the files, or zero if none lasts.
+        /// See [`digest`].
         digest: [u8; 16],
         /// The newest change of a file or folder in any way, in nanoseconds of its own clock.
         changed_at: i64,
@@ -30,8 +41,15 @@ pub enum Fingerprint {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct InputsDigest([u8; 16]);
 
+/// What a task would record if it ran now.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExpectedInputs {
+    digest: InputsDigest,
+    detail: Detail,
+}
+
 impl InputsDigest {
-    /// With the digest of one more path.
+    /// With the digest of one more path. No [`Detail`] affects the bits of those before it.
     #[must_use]
     pub fn then(self, digest: [u8; 16]) -> InputsDigest {
         let earlier = u128::from_be_bytes(self.0).wrapping_mul(31);
@@ -40,5 +58,43 @@ impl InputsDigest {
                 .wrapping_add(u128::from_be_bytes(digest))
                 .to_be_bytes(),
         )
+    }
+}
+
+impl ExpectedInputs {
+    /// With one more path, of which all nodes see this much alike.
+    #[must_use]
+    pub fn then(self, digest: [u8; 16], detail: Detail) -> ExpectedInputs {
+        ExpectedInputs {
+            digest: self.digest.then(digest),
+            detail: self.detail.min(detail),
+        }
+    }
+
+    /// True if a task has recorded these inputs.
+    pub fn matches(self, recorded: InputsDigest) -> bool {
+        self.detail.is_equal(self.digest.0, recorded.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_details_that_all_paths_have_are_compared() {
+        let first = digest(u64::MAX, u64::MAX, Some(u64::MAX));
+        let recorded = InputsDigest::default().then(first);
+        let recorded = recorded.then(digest(1, 2, Some(4)));
+        let matches = |second, detail| {
+            let expected = ExpectedInputs::default().then(first, Detail::Stamps);
+            expected.then(second, detail).matches(recorded)
+        };
+        assert!(matches(digest(1, 2, Some(4)), Detail::Stamps));
+        assert!(!matches(digest(1, 2, Some(8)), Detail::Stamps));
+        assert!(matches(digest(1, 2, None), Detail::Times));
+        assert!(!matches(digest(1, 9, None), Detail::Times));
+        assert!(matches(digest(1, 9, None), Detail::Content));
+        assert!(!matches(digest(9, 2, None), Detail::Content));
     }
 }

@@ -17,6 +17,9 @@ pub struct VolumeNodes {
     pub sharing: Sharing,
     /// True while a probe file could tell more.
     pub needs_probe: bool,
+    /// An administrator has stated that a file with the same size and time has the same content.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub trusts_times: bool,
 }
 
 /// Whether nodes see the same files.

@@ -94,6 +94,7 @@ pub(crate) fn records(samples: &mut Samples) {
         creates_dirs: true,
         sharing: Sharing::Different,
         needs_probe: false,
+        trusts_times: false,
     };
     let lacks = [
         VolumeLack::NoHome,

@@ -1,6 +1,7 @@
 //! Samples of studies, and of all that carries them.
 
 use model::JobId;
+use model::cluster::policy::Volume;
 use model::command::SubmitJobs;
 use model::files::checkpoint::CheckpointSpec;
 use model::files::lineage::Lineage;
@@ -23,6 +24,9 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
         adopted: vec![JobId(2)],
     };
     samples.put(name, &study, &form());
+    let mut volume = Volume::default();
+    volume.nodes.trusts_times = true;
+    samples.put(&format!("{name}/TrustedVolume"), &volume, &form());
     let change = StudyChange {
         name: "cohort".into(),
         replaces: Some(study.keys),

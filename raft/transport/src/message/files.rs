@@ -9,7 +9,7 @@
 use model::AttemptId;
 pub use model::files::FileEntry;
 use model::files::disk_usage::RemainingQuota;
-use model::files::fingerprint::Fingerprint;
+use model::files::fingerprint::Fingerprints;
 use model::files::record::RecordQuery;
 use model::users::FileRoot;
 use model::users::UserName;
@@ -114,8 +114,8 @@ pub enum FilesResponse {
         /// The error message. It names paths as the user wrote them.
         message: String,
     },
-    /// One for each path of [`FileOperation::Fingerprints`].
-    Fingerprints(#[serde(with = "versioned::VariantSince::<5>")] Vec<Fingerprint>),
+    /// Answers [`FileOperation::Fingerprints`].
+    Fingerprints(#[serde(with = "versioned::VariantSince::<5>")] Fingerprints),
 }
 
 /// A range of bytes in an open file.

@@ -263,7 +263,7 @@ fn files(samples: &mut Samples) {
 }
 
 fn file_responses(samples: &mut Samples) {
-    use model::files::fingerprint::Fingerprint;
+    use model::files::fingerprint::{Fingerprint, Fingerprints};
     let entry = FileEntry {
         name: "out.sam".into(),
         kind: FileKind::Link,
@@ -289,17 +289,20 @@ fn file_responses(samples: &mut Samples) {
             code: FileError::NoSpace,
             message: "full".into(),
         },
-        FilesResponse::Fingerprints(vec![
-            Fingerprint::Missing,
-            Fingerprint::Found {
-                digest: [7; 16],
-                changed_at: 300,
-                folders_changed_at: 7,
-                has_entries: true,
-                outward_link: Some("b".into()),
-            },
-            Fingerprint::Unreadable("denied".into()),
-        ]),
+        FilesResponse::Fingerprints(Fingerprints {
+            has_stamps: true,
+            paths: vec![
+                Fingerprint::Missing,
+                Fingerprint::Found {
+                    digest: [7; 16],
+                    changed_at: 300,
+                    folders_changed_at: 7,
+                    has_entries: true,
+                    outward_link: Some("b".into()),
+                },
+                Fingerprint::Unreadable("denied".into()),
+            ],
+        }),
     ];
     samples.put_all(
         variants!(FilesResponse: Listed, Content, Archive, Ready, WindowUpdate, Done,
