@@ -274,6 +274,9 @@ pub enum Command {
     Simulate(simulate::Simulate),
     /// Run one of Slurm's commands, or create links to them with: link DIR
     Slurm(job::Slurm),
+    /// Work on local files for the Python package of this release
+    #[command(hide = true)]
+    Python,
     /// Generate a shell completion script
     #[command(visible_alias = "completion")]
     Completions {

@@ -130,6 +130,11 @@ impl Client for Environment {
     }
 }
 
+/// True if the Python package has started this process, and reads its messages.
+pub fn is_for_python() -> bool {
+    std::env::var_os("GOCTL_FOR_PYTHON").is_some()
+}
+
 #[cfg(unix)]
 fn is_root() -> bool {
     use std::os::unix::fs::MetadataExt;

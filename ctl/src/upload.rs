@@ -38,6 +38,7 @@ use reqwest::Method;
 use self::archive::Archive;
 use self::folder::Folder;
 use crate::client::{Client, Request};
+use crate::environment::is_for_python;
 use crate::error::CliError;
 use crate::output::progress::Progress;
 use crate::output::{format, warn_once};
@@ -77,6 +78,18 @@ pub async fn attach(
         Box::pin(crate::resolve::producers(session.client()?, request, &[])).await?;
     }
     Box::pin(image::attach(session, request, false)).await?;
+    attach_files(session, request, downloads).await
+}
+
+/// Like [`attach`], and leaves its image and the results that it takes as they are named.
+///
+/// # Errors
+/// As [`attach`].
+pub async fn attach_files(
+    session: &Session,
+    request: &mut JobRequest,
+    downloads: &[String],
+) -> Result<(), CliError> {
     attach_with_limit(session, request, downloads, INLINE_ENTRIES_BYTES_MAX).await
 }
 
@@ -218,6 +231,14 @@ pub fn scan(
         .status(&format!("upload: {}", folder.summary()));
     for line in folder.left_out().into_iter().chain(converted) {
         session.output.status(&format!("  {line}"));
+    }
+    // Python hides the status, and no rule of the user has left these out.
+    let downloads = folder.earlier_downloads();
+    if is_for_python() && !downloads.is_empty() {
+        let names = format::paths(downloads);
+        warn_once(&format!(
+            "left out as earlier downloads, unless uploads names them: {names}"
+        ));
     }
     Ok(Some(folder))
 }

@@ -1,5 +1,6 @@
 """The package `godocker`. The programs that use it are in `python/` and in the handbook."""
 
+import os
 import re
 import subprocess
 from pathlib import Path
@@ -38,6 +39,19 @@ def test_uploads_and_rows(cluster, python):
     python((PROGRAMS / "uploads.py").read_text(), cluster.image).wait()
 
 
+def test_job_uploads_and_downloads_with_the_goctl_of_its_node(cluster, venv):
+    program = f"""import godocker, pathlib
+pathlib.Path("sent").write_text("text")
+job = godocker.Cluster().submit(image={cluster.image!r}, script="cp sent copy", uploads="sent")
+job.wait(check=True)
+job.download("work/copy", "back")
+print(pathlib.Path("back").read_text())
+"""
+    run = ["goctl", "run", "--image", cluster.python_image, "--volume", "environments"]
+    run += ["--env", f"PYTHONPATH={packages.installed()}", "--", venv("tools") / "bin/python"]
+    assert cluster.run([*run, "-c", program]).stdout == "text\n"
+
+
 def test_studies(cluster, python):
     python((PROGRAMS / "studies.py").read_text(), cluster.image).wait()
 
@@ -49,9 +63,11 @@ def test_tasks_logs_and_downloads_of_arrays(cluster, python):
     assert faults["interrupted"] == 2 * 6 + 3
 
 
-def test_plans_and_corrections_with_a_scripted_head(venv, tmp_path):
-    argv = [venv("tools") / "bin/python", PROGRAMS / "plans.py"]
-    subprocess.run(argv, env={"PYTHONPATH": str(packages.installed())}, cwd=tmp_path, check=True)
+@pytest.mark.parametrize("program", ["plans.py", "progress.py"])
+def test_with_a_scripted_head(venv, tmp_path, program):
+    argv = [venv("tools") / "bin/python", PROGRAMS / program]
+    env = {"PYTHONPATH": str(packages.installed()), "PATH": os.environ["GODOCKER_BIN_DIR"]}
+    subprocess.run(argv, env=env, cwd=tmp_path, check=True)
 
 
 def test_goctl_copies_and_forwards_once_a_job_starts(cluster):

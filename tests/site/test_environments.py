@@ -398,7 +398,7 @@ def test_edited_code_never_runs_in_its_old_form(lab):
 
     write(lab, "own/src/own.py", "print(3)")
     argv = [environments.environment("tools") / "bin/python", "-c", SUBMIT]
-    env = lab.goctl_env("alice") | {"PYTHONPATH": str(installed())}
+    env = lab.goctl_env("alice") | {"PYTHONPATH": str(installed()), "PATH": str(lab.programs)}
     options = {"cwd": folder, "env": env, "capture_output": True, "text": True}
     old = environment_of(lab, done)["id"]
     assert "copy of local code" in subprocess.run([*argv, old], **options).stderr

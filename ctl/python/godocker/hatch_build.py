@@ -34,8 +34,6 @@ SYNC_NAMES = {
     "aread": "read",
     "asyncio": "time",
     "asyncio_detailed": "sync_detailed",
-    "call_in_thread": "call",
-    "for_each_in_tasks": "for_each_in_threads",
     "handle_async_request": "handle_request",
     "set_async_httpx_client": "set_httpx_client",
 }

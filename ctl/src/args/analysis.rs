@@ -90,7 +90,8 @@ pub enum AnalysisAction {
 }
 
 /// What a user fills in.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default, serde::Deserialize)]
+#[serde(default)]
 pub struct FormArgs {
     /// Files on this computer or VOLUME:PATH. They become samples by their names, with paired reads
     /// in one row. In a correction, a file replaces a sample's file of its name
@@ -125,6 +126,9 @@ pub struct FormArgs {
     /// total, stored-values
     #[arg(long, value_name = "LIST", requires = "each_row")]
     sheet_keep: Option<String>,
+    /// All samples, from the Python package.
+    #[arg(skip)]
+    pub table: Option<api_types::analyses::SampleTable>,
 }
 
 /// `goctl results`.

@@ -8,7 +8,7 @@ use api_types::analyses::{Analysis, AnalysisList};
 use notation::analysis::{describe_access, describe_field};
 use reqwest::Method;
 
-use self::form::Filling;
+pub(super) use self::form::Filling;
 use crate::args::analysis::{AnalysisAction, FormArgs};
 use crate::client::{Request, percent_encode};
 use crate::error::{CliError, ErrorKind};

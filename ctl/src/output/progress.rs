@@ -3,14 +3,18 @@
 use std::io::{IsTerminal, Write};
 use std::time::Instant;
 
+use serde_json::json;
+
 use super::format;
+use crate::environment::is_for_python;
 use crate::limits::PROGRESS_INTERVAL;
 
-/// Progress of a transfer, shown on a terminal.
+/// Progress of a transfer, shown on a terminal. The Python package gets lines of JSON.
 pub struct Progress {
     total: Option<u64>,
     shown: Option<Instant>,
     enabled: bool,
+    is_for_python: bool,
 }
 
 impl Progress {
@@ -20,6 +24,7 @@ impl Progress {
             total,
             shown: None,
             enabled: std::io::stderr().is_terminal(),
+            is_for_python: is_for_python(),
         }
     }
 
@@ -32,7 +37,7 @@ impl Progress {
 
     /// Removes the line, so that a message can be printed.
     pub fn clear(&mut self) {
-        if self.shown.take().is_some() {
+        if self.shown.take().is_some() && !self.is_for_python {
             let _ = write!(std::io::stderr().lock(), "\r\x1b[K");
         }
     }
@@ -42,7 +47,7 @@ impl Progress {
         let recent = self
             .shown
             .is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL);
-        if !self.enabled || recent {
+        if !(self.enabled || self.is_for_python) || recent {
             return;
         }
         self.shown = Some(Instant::now());
@@ -57,6 +62,10 @@ impl Progress {
             }
             Some(_) | None => format::size(bytes),
         };
+        if self.is_for_python {
+            let progress = json!({"text": line, "done": bytes, "total": self.total});
+            return super::print_stderr(&json!({ "progress": progress }).to_string());
+        }
         // Progress is optional, so errors are ignored.
         let _ = write!(std::io::stderr().lock(), "\r\x1b[K{line}");
     }

@@ -15,6 +15,8 @@ use crate::local_files::{is_temporary, mode_of, walk_error};
 use crate::output::{format, warn_once};
 use crate::receipt;
 
+/// Why a folder with the marker of a download is left out.
+const EARLIER_DOWNLOADS: &str = "as earlier downloads";
 /// What version control, editors and interpreters keep for themselves.
 const TOOL_FILES: [&str; 8] = [
     ".git",
@@ -213,6 +215,13 @@ impl Folder {
         lines.collect()
     }
 
+    /// The folders that are left out because a download has made them.
+    pub(super) fn earlier_downloads(&self) -> Vec<&Path> {
+        let omitted = self.omitted.iter();
+        let downloads = omitted.filter(|(_, reason)| **reason == EARLIER_DOWNLOADS);
+        downloads.map(|(name, _)| name.as_path()).collect()
+    }
+
     /// The largest files and directories at the first level that has several, as text.
     pub fn largest_parts(&self) -> String {
         let mut sizes = BTreeMap::<PathBuf, u64>::new();
@@ -389,7 +398,7 @@ impl Walk<'_> {
                 Some("as a target of --download")
             }
             _ if !is_dir && is_temporary(name) => Some("as partial downloads"),
-            _ if has(&results::MARKER) => Some("as earlier downloads"),
+            _ if has(&results::MARKER) => Some(EARLIER_DOWNLOADS),
             Verdict::Ignored(reason) => Some(reason),
             _ if TOOL_FILES.iter().any(|file| name.ends_with(file)) => {
                 Some("as files of local tools")

@@ -7,6 +7,7 @@ import logging
 import os
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from importlib import metadata
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ class Head(BaseHTTPRequestHandler):
         response = responses.get(self.path.removeprefix("/api/v1").partition("?")[0], 404)
         self.send_response_only(response if isinstance(response, int) else 200)
         self.send_header("Content-Type", "application/problem+json")
+        self.send_header("GoDocker-Release", metadata.version("godocker"))
         self.end_headers()
         if isinstance(response, int):
             response = {"code": "NOT_FOUND" if response == 404 else "INTERNAL"}
@@ -58,9 +60,10 @@ first = cluster.submit(argv=["true"])
 assert said() == "takes old results\n"
 
 # Changes become a merge patch, and the failure of an earlier step is noticed.
-add_job(1, request={"argv": ["true"], "image": "old", "results_of": ["9:in"]})
+add_job(1, spec={"argv": ["true"], "image": "old", "results_of": ["9:in"]})
 add_job(2, "failed")
-add_job(3, request={"image": "new"}, lineage={"rerun_of": 1, "corrects": 1})
+responses["/jobs/1/scripts"] = {"names": []}
+add_job(3, spec={"image": "new"}, lineage={"rerun_of": 1, "corrects": 1})
 steps = [{"id": 2, "summary": "one"}, {"id": 3, "summary": "two"}]
 steps = [step | {"repeats": 1, "is_part": False} for step in steps]
 responses["/jobs/1/reruns"] = {"jobs": steps, "last": 3, "notes": ["n"], "warnings": ["differs"]}
@@ -83,11 +86,14 @@ cluster.job(1, 0).rerun(without=[plan.last])
 assert (posted["tasks"], posted["without"], "changes" in posted) == ("0", [3], False)
 said()
 
-# A failed check is a cause for a warning.
+# Results that cannot be checked count as outdated.
 responses["/jobs/1/files/content"] = {}
 responses["/jobs/1/provenance"] = 500
-first.read_file("./work/n")
-assert "could not check" in said()
+try:
+    first.read_file("./work/n")
+except godocker.OutdatedError:
+    first.read_file("./work/n", allow_outdated=True)
+assert "may be outdated" in said()
 responses["/jobs/1/provenance"] = {"warnings": ["outdated"]}
 first.read_file("work/n")
 assert said() == "outdated\n"

@@ -6,7 +6,6 @@ import io
 import logging
 import os
 import re
-import resource
 import subprocess
 import sys
 from pathlib import Path
@@ -40,8 +39,8 @@ def refusal(**request: Any) -> str:
     raise AssertionError(f"submitted: {request}")
 
 
-def sent_bytes() -> int:
-    return int(re.findall(r"sent (\d+) bytes", messages.getvalue())[-1])
+def sent() -> str:
+    return str(re.findall(r"upload: sent (.*)", messages.getvalue())[-1])
 
 
 # A job gets the same files as from goctl.
@@ -86,9 +85,9 @@ assert "cmd.sh" in refusal(uploads=["cmd.sh"])
 write("huge/sparse", "")
 os.truncate("huge/sparse", 30 << 30)
 assert "largest parts are huge/sparse" in refusal(uploads=["huge"])
-assert "cannot read absent.txt" in refusal(environment="absent.txt")
+assert "environment: absent.txt: No such file" in refusal(environment="absent.txt")
 
-# Memory is bounded, and only changes are sent. Equal parts are sent once.
+# Only changes are sent. Equal parts are sent once.
 for number in range(300):
     write(f"big/small-{number}", f"{number:4}" * 5000)
 with open("big/large", "w+b") as large:
@@ -97,12 +96,10 @@ with open("big/large", "w+b") as large:
         large.write(bytes([min(number, 28)]))
     large.seek(0)
     digest = hashlib.file_digest(large, "md5").hexdigest()
-peak_kib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
 cluster.submit(image=image, script="true", uploads=["big"], hold=True).cancel()
-assert (growth := resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - peak_kib) < 90_000, growth
-assert 116 << 20 < sent_bytes() < 124 << 20
+assert re.fullmatch(r"1[12]\d(\.\d)? ?Mi?B?", sent()), sent()
 cluster.submit(image=image, script="true", uploads=["big"], hold=True).cancel()
-assert sent_bytes() == 0
+assert sent().startswith("nothing")
 write("big/added", "moves all other files\n")
 
 
@@ -115,7 +112,7 @@ async def submit_again() -> None:
 
 
 asyncio.run(submit_again())
-assert 0 < sent_bytes() < 10_000
+assert re.fullmatch(r"\d(\.\d)? ?Ki?B?", sent()), sent()
 
 # Rows.
 ECHO = 'echo "$sample|$n"'
@@ -128,7 +125,7 @@ assert "rows[0] has 2 values" in refusal(columns=["a"], rows=[[1, 2]])
 assert "no columns" in refusal(rows=[["a"]])
 assert "csv.DictReader" in refusal(rows="samples.csv")
 assert "empty" in refusal(rows=[])
-assert "entries[0] must have at most" in refusal(entries=["x" * 3_000_000])
+assert "entry 0 must have at most" in refusal(entries=["x" * 3_000_000])
 long = [{"sample": f"s{n}", "n": n, "filler": "x" * 1000} for n in range(5001)]
 assert run(ECHO, rows=long, array="0,5000") == b"s0|0\ns5000|5000\n"
 held = cluster.submit(image=image, script=ECHO, rows=long, hold=True)
@@ -167,3 +164,22 @@ else:
     raise AssertionError("the option was accepted")
 write("software/more.txt", "-r requirements.txt")
 assert "includes itself" in refusal(environment="software/requirements.txt")
+
+# A folder that a download has made is left out with a warning.
+os.chdir("..")
+os.mkdir("again")
+os.chdir("again")
+job = cluster.submit(image=image, script="mkdir results; touch results/n")
+job.wait(check=True)
+job.download("work/results", "results")
+logging.getLogger("godocker").setLevel(logging.WARNING)
+assert run("ls", uploads=".") == b"cmd.sh\n"
+assert messages.getvalue().endswith("unless uploads names them: results/\n"), messages.getvalue()
+
+# A sheet has no limit of its own, and its errors name arguments.
+write("long.csv", "sample,n,filler\n" + "".join(f"s{n},{n},{'x' * 1000}\n" for n in range(5001)))
+assert run(ECHO, sheet="long.csv", array="5000") == b"s5000|5000\n"
+write("numbers.csv", "1,2\n3,4\n")
+assert "sheet_options['header_row']" in (said := refusal(sheet="numbers.csv")), said
+assert "--" not in said, said
+assert "memory_bytes" in refusal(uploads=".", memory_bytes="much")

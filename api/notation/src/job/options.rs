@@ -9,6 +9,7 @@ use api_types::notifications::NotifyEvent;
 use clap::{Args, FromArgMatches};
 use serde_json::{Value, json};
 
+pub use self::array::declared_columns;
 use self::array::{merge_array, merge_entries, merge_rows, sheet_option};
 use self::begin::{begin, merge_begin, write_begin};
 use self::staging::{merge_inputs, write_input, write_output};

@@ -22,7 +22,7 @@ use crate::upload::form_files;
 /// The rows of an arranged table that are printed.
 const PRINTED_ROWS_MAX: usize = 50;
 
-pub(super) struct Filling<'a> {
+pub(in crate::commands) struct Filling<'a> {
     session: &'a Session,
     form: RunForm,
     /// Where the request goes.
@@ -32,7 +32,11 @@ pub(super) struct Filling<'a> {
 }
 
 impl<'a> Filling<'a> {
-    pub(super) fn new(session: &'a Session, form: RunForm, path: String) -> Filling<'a> {
+    pub(in crate::commands) fn new(
+        session: &'a Session,
+        form: RunForm,
+        path: String,
+    ) -> Filling<'a> {
         Filling {
             session,
             form,
@@ -42,10 +46,12 @@ impl<'a> Filling<'a> {
     }
 
     /// Returns the exit code.
-    pub(super) async fn submit(mut self, args: &FormArgs) -> Result<u8, CliError> {
+    pub(in crate::commands) async fn submit(mut self, args: &FormArgs) -> Result<u8, CliError> {
         for (name, value) in &args.set {
             let mut fields = self.form.form.fields.iter();
-            let is_file = fields.any(|field| field.name == *name && field.kind == FieldKind::File);
+            let is_file = fields.any(|field| {
+                field.name.eq_ignore_ascii_case(name) && field.kind == FieldKind::File
+            });
             let mut value = value.clone();
             if is_file && !value.is_empty() && is_local(&value)? {
                 let path = PathBuf::from(&value);
@@ -56,6 +62,8 @@ impl<'a> Filling<'a> {
         }
         if let Some(sheet) = &args.each_row {
             self.read_sheet(sheet, args)?;
+        } else if let Some(table) = &args.table {
+            self.set_table(table.clone(), Path::new(""))?;
         } else if !args.files.is_empty() {
             self.arrange(&args.files).await?;
         }
@@ -92,22 +100,28 @@ impl<'a> Filling<'a> {
         for note in &sheet.notes {
             self.session.output.status(&sanitize(note));
         }
+        let table = SampleTable {
+            columns: sheet.columns,
+            rows: sheet.rows,
+        };
+        self.set_table(table, file)
+    }
+
+    /// Finds the local files that a table names, beside its sheet or here.
+    fn set_table(&mut self, table: SampleTable, sheet: &Path) -> Result<(), CliError> {
         let takes_files = |column: &String| {
             let mut fields = self.form.form.samples.iter();
             fields.any(|it| it.kind == FieldKind::File && it.name.eq_ignore_ascii_case(column))
         };
-        let with_files = Vec::from_iter(sheet.columns.iter().map(takes_files));
-        for row in &sheet.rows {
+        let with_files = Vec::from_iter(table.columns.iter().map(takes_files));
+        for row in &table.rows {
             for (cell, _) in row.iter().zip(&with_files).filter(|(_, is_file)| **is_file) {
-                if let Some(path) = beside(file, cell.trim())? {
+                if let Some(path) = beside(sheet, cell.trim())? {
                     self.local.insert(cell.trim().into(), path);
                 }
             }
         }
-        self.form.request.table = SampleTable {
-            columns: sheet.columns,
-            rows: sheet.rows,
-        };
+        self.form.request.table = table;
         Ok(())
     }
 

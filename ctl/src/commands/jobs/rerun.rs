@@ -17,6 +17,8 @@ use notation::rerun::rows::{self, Rows};
 use notation::rerun::{self, Refusal, Selection};
 use notation::sheet::formats;
 
+pub(in crate::commands) use self::directives::require_same as require_same_directives;
+pub(in crate::commands) use self::plan::add_scripts;
 use super::{outcome, submit, wait};
 use crate::args::job::{JobArgs, Rerun, Results};
 use crate::client::{Client, Request};

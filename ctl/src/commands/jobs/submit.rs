@@ -355,6 +355,14 @@ fn link_of(job: &JobArgs, request: &JobRequest, format: Option<&SheetFormat>) ->
 
 /// The files by which a download knows the jobs of one study.
 pub(super) fn study_files(options: &JobOptions, script: Option<&String>) -> SubmitQuery {
+    let sheet = ["each-row", "each-line", "from-json"]
+        .iter()
+        .find_map(|option| options.value(option)?.as_str());
+    files_of(sheet, script.map(String::as_str))
+}
+
+/// The same, from the paths of its sheet and its script.
+pub(in crate::commands) fn files_of(sheet: Option<&str>, script: Option<&str>) -> SubmitQuery {
     let name = |path: &str| {
         let path = Path::new(path)
             .canonicalize()
@@ -368,13 +376,10 @@ pub(super) fn study_files(options: &JobOptions, script: Option<&String>) -> Subm
                 .into(),
         )
     };
-    let sheet = ["each-row", "each-line", "from-json"]
-        .iter()
-        .find_map(|option| options.value(option)?.as_str());
     SubmitQuery {
         sheet: sheet.and_then(name),
-        script: script.and_then(|path| name(path)),
-        script_sha256: script.and_then(|path| script_digest(path)),
+        script: script.and_then(name),
+        script_sha256: script.and_then(script_digest),
         ..SubmitQuery::default()
     }
 }

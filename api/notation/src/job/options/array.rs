@@ -51,7 +51,7 @@ pub(super) fn merge_rows(merge: &mut Merge<'_>) -> Merged {
 }
 
 /// The columns of a job's old sheet, and those that its paths name as `{row.COLUMN}`.
-fn declared_columns(job: &Value) -> Vec<String> {
+pub fn declared_columns(job: &Value) -> Vec<String> {
     let old = job["columns"].as_array().into_iter().flatten();
     let mut columns = Vec::from_iter(old.filter_map(Value::as_str).map(String::from));
     let mut options = Vec::from(FIELDS_WITH_PATHS.map(|it| job[it].to_string()));

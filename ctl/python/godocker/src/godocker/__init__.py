@@ -1,15 +1,13 @@
 """Client of GO-Docker. Start with `Cluster` or `AsyncCluster`."""
 
 from ._async.cluster import AsyncCluster
-from ._async.job import AsyncJob
-from ._async.plan import AsyncPlan
+from ._async.job import AsyncJob, AsyncPlan
 from ._async.run import AsyncRun
 from ._config import Config
 from ._records import LogPart
 from ._responses import is_finished, parsed
 from ._sync.cluster import Cluster
-from ._sync.job import Job
-from ._sync.plan import Plan
+from ._sync.job import Job, Plan
 from ._sync.run import Run
 from .errors import (
     ApiError,

@@ -30,6 +30,7 @@ class Config:
         ca: CA certificate of the cluster (PEM); None: the CAs of the system
         system_roots: trust the CAs of the system besides `ca`
         proxy: HTTP proxy through which the heads are reached, `http://HOST:PORT`
+        socket: inside a job, the socket of its node, which takes the place of heads and token
     """
 
     heads: Sequence[str]
@@ -37,6 +38,7 @@ class Config:
     ca: str | None = field(default=None, repr=False)
     system_roots: bool = field(default=False, repr=False)
     proxy: str | None = field(default=None, repr=False)
+    socket: str | None = field(default=None, repr=False)
 
     def __post_init__(self) -> None:
         if not self.heads or isinstance(self.heads, str):
@@ -45,7 +47,7 @@ class Config:
             _check_url(head)
         if self.proxy is not None and not PROXY.fullmatch(self.proxy):
             raise ConfigError("invalid proxy: write it as http://HOST:PORT, without a password")
-        if not TOKEN.fullmatch(self.token):
+        if not self.socket and not TOKEN.fullmatch(self.token):
             raise ConfigError("invalid token: use the line that `goctl token create` prints")
 
     @classmethod
@@ -57,6 +59,10 @@ class Config:
         """
         path = _config_path()
         config = _read_toml(path)
+        is_chosen = context or any(map(_variable, ("GOCTL_CONTEXT", "GOCTL_SERVER", "GOCTL_TOKEN")))
+        socket = _variable("GO_API_SOCKET")
+        if socket and not is_chosen and not (config.get("current") and _has_network()):
+            return cls(["http://localhost"], "", socket=socket)
         name = context or _variable("GOCTL_CONTEXT") or config.get("current", "")
         contexts = config.get("context", {})
         if name and name not in contexts:
@@ -118,6 +124,12 @@ def _context_ca(context: dict[str, Any]) -> str | None:
         if not first or hashlib.sha256(ssl.PEM_cert_to_DER_cert(first[0])).hexdigest() != expected:
             raise ConfigError("the CA of the context does not match its ca_sha256: log in again")
     return ca
+
+
+def _has_network() -> bool:
+    """A login in the home directory of a job counts only if the job can use it."""
+    routes = Path("/proc/net/route")
+    return routes.exists() and len(routes.read_text().splitlines()) > 1
 
 
 def _variable(name: str) -> str:

@@ -5,7 +5,7 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Collection
+from collections.abc import Mapping
 from functools import cache
 from importlib import metadata
 from pathlib import Path
@@ -24,10 +24,13 @@ from .errors import (
 )
 from .rest.models import Problem
 
+PathName = str | os.PathLike[str]
+
 LOCAL_ERRORS: dict[str, type[Error]] = {
     "USAGE": InputError,
     "LOGGED_OUT": ConfigError,
     "UNREACHABLE": UnavailableError,
+    "TIMED_OUT": UnavailableError,
 }
 
 
@@ -53,6 +56,11 @@ def environment(config: Config, folder: Path) -> dict[str, str]:
 
     The token is in a variable, because other users can read the arguments of a process.
     """
+    file = folder / "config.toml"
+    others = {name: value for name, value in os.environ.items() if not name.startswith("GOCTL_")}
+    variables = others | {"GOCTL_CONFIG": str(file), "GOCTL_FOR_PYTHON": "1"}
+    if config.socket:
+        return variables | {"GO_API_SOCKET": config.socket}
     context = {
         "heads": list(config.heads),
         "ca": config.ca,
@@ -61,27 +69,26 @@ def environment(config: Config, folder: Path) -> dict[str, str]:
     }
     lines = ['current = "python"', "[context.python]"]
     lines += [f"{key} = {json.dumps(value)}" for key, value in context.items() if value]
-    file = folder / "config.toml"
     file.write_text("\n".join(lines), encoding="utf-8")
-    others = {name: value for name, value in os.environ.items() if not name.startswith("GOCTL_")}
-    return others | {"GOCTL_CONFIG": str(file), "GOCTL_TOKEN": config.token}
+    return variables | {"GOCTL_TOKEN": config.token}
 
 
-def to_error(said: dict[str, Any], options: Collection[str]) -> Error:
-    """Converts the `error` that goctl has printed. `options` are also the names of arguments."""
+def rename(text: str | None, arguments: Mapping[str, str]) -> str:
+    """Replaces the options of goctl in a text by their arguments."""
 
-    def renamed(text: str | None) -> str:
-        def argument(found: re.Match[str]) -> str:
-            name = (found[1] or "").replace("-", "_")
-            return name if name in options else found[0]
+    def argument(found: re.Match[str]) -> str:
+        return arguments.get((found[1] or "").replace("-", "_"), found[0])
 
-        # A command for the shell keeps its options.
-        return re.sub(r"`goctl [^`]*`|--([a-z][a-z-]*)", argument, text or "")
+    # A command for the shell keeps its options.
+    return re.sub(r"`goctl [^`]*`|\bgoctl [a-z][^,;:]*|--([a-z][a-z-]*)", argument, text or "")
 
-    message, field, hint = (renamed(said.get(key)) for key in ("message", "field", "hint"))
+
+def to_error(said: dict[str, Any], arguments: Mapping[str, str], local: type[Error]) -> Error:
+    """Converts the `error` that goctl has printed. `local` is the class for its own failures."""
+    message, field, hint = (rename(said[key], arguments) for key in ("message", "field", "hint"))
     if missing := said.get("missing"):
         return IncompleteError(
-            Missing(it["task"], it["path"], renamed(it["reason"])) for it in missing
+            Missing(it["task"], it["path"], rename(it["reason"], arguments)) for it in missing
         )
     if said["field"] == "--allow-outdated-results":
         return OutdatedError(f"{message}; allow_outdated=True gets them anyway")
@@ -91,5 +98,7 @@ def to_error(said: dict[str, Any], options: Collection[str]) -> Error:
         problem = {"code": said["code"], "detail": message, "field": field, "hint": hint}
         problem |= {"errors": said["errors"], "request_id": said["request_id"]}
         return ApiError(said["status"], Problem.from_dict(problem))
-    kind = LOCAL_ERRORS.get(said["code"], Error)
+    kind = LOCAL_ERRORS.get(said["code"], local)
+    if field and field not in message:
+        message = f"{field}: {message}"
     return kind(f"{message} (hint: {hint})" if hint else message)

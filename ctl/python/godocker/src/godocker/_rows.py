@@ -1,4 +1,4 @@
-"""The rows and entries of an array, as a request or an upload has them."""
+"""Converts the rows of an array to the texts of a request."""
 
 import logging
 import math
@@ -11,11 +11,6 @@ from typing import Any
 from .errors import InputError
 
 SEPARATOR = "\x1f"
-# Entries up to this size stay in the request, and with it in the history.
-INLINE_BYTES_MAX = 2_000_000
-# Limits of the REST API.
-ENTRY_BYTES_MAX = 64 << 10
-PART_BYTES_MAX = 256 << 10
 
 Row = Mapping[str, object] | Sequence[object]
 
@@ -48,30 +43,6 @@ def add_rows(request: dict[str, Any], rows: Iterable[Row]) -> None:
         logging.getLogger("godocker").warning(
             "rows: the column PATH replaces the search path for programs: rename it, or use sheet="
         )
-
-
-def take_long_entries(request: dict[str, Any]) -> list[bytes]:
-    """Moves entries or rows that do not fit into the request to the parts of an upload."""
-    field = "rows" if "rows" in request else "entries"
-    rows = request.get("rows") or [[entry] for entry in request.get("entries") or []]
-    size = len(str(request.get("script", "")).encode())
-    size += sum(len(str(value).encode()) + 2 for row in rows for value in row)
-    if size <= INLINE_BYTES_MAX or not rows:
-        return []
-    parts = [bytearray()]
-    for index, row in enumerate(rows):
-        entry = SEPARATOR.join(row).encode()
-        if len(entry) > ENTRY_BYTES_MAX or 0 in entry:
-            raise InputError(
-                f"{field}[{index}] must have at most {ENTRY_BYTES_MAX} bytes and no NUL: "
-                "put the data into a file, and pass its name"
-            )
-        if len(parts[-1]) + len(entry) >= PART_BYTES_MAX:
-            parts.append(bytearray())
-        parts[-1] += entry + b"\0"
-    del request[field]
-    request["array"] = request.get("array") or f"0-{len(rows) - 1}"
-    return list(map(bytes, parts))
 
 
 def _variable(column: object) -> str:

@@ -15,7 +15,7 @@ use crate::client::{Client, Request};
 use crate::error::CliError;
 use crate::job_request;
 
-pub(super) fn require_same(path: &str, old: &str, new: &str) -> Result<(), CliError> {
+pub(in crate::commands) fn require_same(path: &str, old: &str, new: &str) -> Result<(), CliError> {
     if words(old) == words(new) {
         return Ok(());
     }

@@ -92,7 +92,7 @@ pub(super) fn request_for(args: &Rerun, job: &JobRequest) -> RerunRequest {
 
 /// Adds the digests of the local scripts. Call it before uploads and builds, during which a script
 /// may be edited.
-pub(super) async fn add_scripts(
+pub(in crate::commands) async fn add_scripts(
     session: &Session,
     job: u64,
     body: &mut RerunRequest,

@@ -1,30 +1,29 @@
 """The connection to a cluster."""
 
-import json
 import logging
 import os
 import uuid
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Self, Unpack
+from urllib.parse import quote
 
 import httpx
 
 from .. import fields
 from .._config import Config
+from .._program import PathName
 from .._responses import parsed
 from .._rows import Row
-from .._study import script_digest
 from ..errors import Error
 from ..rest import AuthenticatedClient, models
 from ..rest.api.jobs import cancel_jobs, list_jobs
 from ..rest.types import UNSET, Unset
-from .form import Filling, Value, find_analysis
+from .form import Value, fill, find_analysis
 from .goctl import run_goctl
 from .job import AsyncJob
-from .request import LocalInputs, complete
+from .request import LocalInputs, complete, texts
 from .run import AsyncRun
 from .transport import Connection, Failover
-from .upload import PathName
 
 RETRY_SECONDS = 120.0
 TIMEOUT = httpx.Timeout(30, connect=5)
@@ -52,9 +51,10 @@ class AsyncCluster:
             retry_seconds: how long a request is repeated while no head can handle it
         """
         config = config or Config.load()
+        login = {} if config.socket else {"Authorization": f"Bearer {config.token}"}
         self._http = Connection(
             base_url=config.heads[0],
-            headers={"Authorization": f"Bearer {config.token}", "User-Agent": "godocker-python"},
+            headers={**login, "User-Agent": "godocker-python"},
             timeout=TIMEOUT,
             transport=Failover(config, retry_seconds),
             trust_env=False,
@@ -99,23 +99,17 @@ class AsyncCluster:
             idempotency_key: with the same key and request, returns the same job for 24 hours
             request: the fields of `JobRequest` in the REST API, such as `image`, `argv` and `cpu`
         """
-        body = dict(request)
         inputs = LocalInputs(
-            uploads=uploads,
+            uploads=None if uploads == () else uploads,
             environment=environment,
             rows=rows,
             sheet=sheet,
             sheet_options=sheet_options,
             script_file=script_file,
         )
-        digest = None if script_file is None else script_digest(script_file)
-        study = await complete(self._http, body, inputs, {})
-        if "sheet_format" in study:
-            study["sheet_format"] = json.dumps(study["sheet_format"])
-        if digest:
-            study["script_sha256"] = digest
+        body, files = await complete(self._http.config, dict(request), inputs)
         headers = {"Idempotency-Key": idempotency_key or str(uuid.uuid4())}
-        response = await self._http.post("/api/v1/jobs", params=study, json=body, headers=headers)
+        response = await self._http.post("/api/v1/jobs", params=files, json=body, headers=headers)
         return self.job(models.SubmitResponse.from_dict(response.json()).id)
 
     def job(self, id: int, task: int | None = None) -> AsyncJob:
@@ -143,12 +137,12 @@ class AsyncCluster:
             JobFailedError: for the first step that has not succeeded
         """
         options: dict[str, bool | list[str]] = {
-            "download": _texts("download", download),
+            "download": texts("download", download),
             "dry_run": bool(dry_run),
-            "accept": _texts("accept", accept),
-            "accept_inputs": _texts("accept_inputs", accept_inputs),
-            "force": _texts("force", force),
-            "only": _texts("only", only),
+            "accept": texts("accept", accept),
+            "accept_inputs": texts("accept_inputs", accept_inputs),
+            "force": texts("force", force),
+            "only": texts("only", only),
             "update": bool(update),
         }
         outcome = await run_goctl(self._http.config, ["study", "run"], options, [os.fspath(file)])
@@ -195,10 +189,17 @@ class AsyncCluster:
         """
         found = await find_analysis(self._http, analysis)
         request = {"version": found["version"], "title": title, "project": project}
-        filling = Filling(self._http, {"form": found["form"], "request": request})
-        await filling.add(files, samples, sheet, values)
-        path = f"/api/v1/analyses/{found['author']}/{found['name']}/runs"
-        started = await filling.submit(path, confirmed=confirmed)
+        shown = {"form": found["form"], "access": found["access"], "earlier_files": []}
+        started = await fill(
+            self._http.config,
+            shown | {"request": request},
+            f"/analyses/{quote(found['author'])}/{quote(found['name'])}/runs",
+            files=files,
+            samples=samples,
+            sheet=sheet,
+            values=values,
+            confirmed=confirmed,
+        )
         return self.run(started["id"])
 
     def run(self, id: int) -> AsyncRun:
@@ -279,15 +280,6 @@ class AsyncCluster:
             results += parsed(await cancel_jobs.asyncio_detailed(client=self.rest, body=body)).items
             del remaining[:CANCEL_JOBS_MAX]
         return results
-
-
-def _texts(argument: str, values: PathName | Iterable[PathName]) -> list[str]:
-    """Returns one name or path, or several, as a list."""
-    if isinstance(values, str | os.PathLike):
-        return [os.fspath(values)]
-    if not isinstance(values, Iterable):
-        raise TypeError(f"{argument} takes a name, or a list of names")
-    return [os.fspath(value) for value in values]
 
 
 async def _log_warnings(response: httpx.Response) -> None:

@@ -7,18 +7,33 @@ import signal
 import subprocess
 import tempfile
 from asyncio import sleep
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from time import monotonic
 from typing import IO, Any
 
 from .._config import Config
-from .._program import environment, find_goctl, to_error
+from .._program import environment, find_goctl, rename, to_error
+from .._progress import Progress
+from ..errors import Error, InputError
 
 # Polling needs no thread, and works in the event loop of a notebook on Windows too.
 POLL_SECONDS = 0.02
 STOP_SECONDS = 2
+# The arguments that stand for the options in the messages of `goctl python`.
+LOCAL_ARGUMENTS = {
+    "upload": "uploads",
+    "environment": "environment",
+    "image": "image",
+    "each_row": "sheet",
+    "yes": "confirmed=True",
+    "worksheet": "sheet_options['worksheet']",
+    "header_row": "sheet_options['header_row']",
+    "separator": "sheet_options['separator']",
+    "sheet_keep": "sheet_options['keep']",
+}
 
 log = logging.getLogger("godocker")
 
@@ -38,25 +53,50 @@ async def run_goctl(
     options: Mapping[str, bool | Sequence[str]],
     operands: Sequence[str],
 ) -> Outcome:
-    """Runs a command. The process ends with this call, also if that is cancelled."""
-    argv = [find_goctl(), *command, "-o", "json", *_flags(options), "--", *operands]
-    with tempfile.TemporaryDirectory() as name:
+    """Runs a command whose options have the names of the caller's arguments."""
+    words = [*command, *_flags(options), "--", *operands]
+    return await _run(config, words, b"", {name: name for name in options}, Error)
+
+
+async def call_goctl(config: Config, call: str, **given: object) -> Any:
+    """Returns the answer to a call of `ctl/src/commands/python.rs`."""
+    text = json.dumps({call: given}).encode()
+    outcome = await _run(config, ["python"], text, LOCAL_ARGUMENTS, InputError)
+    if outcome.exit_code or outcome.document is None:
+        raise Error(f"goctl has ended with the status {outcome.exit_code}")
+    return outcome.document
+
+
+async def _run(
+    config: Config, words: list[str], input: bytes, arguments: Mapping[str, str], local: type[Error]
+) -> Outcome:
+    """The process ends with this call, also if that is cancelled."""
+    argv = [find_goctl(), "-o", "json", *words]
+    with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
         folder = Path(name)
-        printed, said = folder / "stdout", folder / "stderr"
-        with printed.open("wb") as stdout, said.open("wb") as stderr, said.open("rb") as messages:
-            process = subprocess.Popen(
-                argv,
-                env=environment(config, folder),
-                stdin=subprocess.DEVNULL,
-                stdout=stdout,
-                stderr=stderr,
-            )
-            try:
-                error = await _follow(process, messages, is_quiet=bool(options.get("quiet")))
-            finally:
-                _stop(process)
+        given, printed, said = folder / "stdin", folder / "stdout", folder / "stderr"
+        given.write_bytes(input)
+        process = subprocess.Popen(
+            argv,
+            env=environment(config, folder),
+            stdin=stack.enter_context(given.open("rb")),
+            stdout=stack.enter_context(printed.open("wb")),
+            stderr=stack.enter_context(said.open("wb")),
+        )
+        stack.callback(_stop, process)
+        progress = Progress()
+        stack.callback(progress.clear)
+        error, is_quiet = None, "--quiet" in words
+        async for line in _lines(process, stack.enter_context(said.open("rb"))):
+            if line.startswith('{"progress":'):
+                progress.show(**json.loads(line)["progress"])
+            elif line.startswith('{"error":'):
+                error = json.loads(line)["error"]
+            else:
+                progress.clear()
+                _log(rename(line, arguments), is_quiet=is_quiet)
         if error:
-            raise to_error(error, options)
+            raise to_error(error, arguments, local)
         text = printed.read_text(encoding="utf-8")
     return Outcome(process.returncode, json.JSONDecoder().raw_decode(text)[0] if text else None)
 
@@ -82,24 +122,25 @@ def _flags(options: Mapping[str, bool | Sequence[str]]) -> Iterator[str]:
             yield from (f"{flag}={value}" for value in values)
 
 
-async def _follow(
-    process: subprocess.Popen[bytes], messages: IO[bytes], *, is_quiet: bool
-) -> dict[str, Any] | None:
-    """Logs the lines of a process until it has ended, and returns the error among them."""
-    error, unfinished = None, b""
+async def _lines(process: subprocess.Popen[bytes], messages: IO[bytes]) -> AsyncIterator[str]:
+    """Yields what a process says until it has ended."""
+    unfinished, began = b"", monotonic()
     while True:
         has_ended = process.poll() is not None
         *lines, unfinished = (unfinished + messages.read()).split(b"\n")
-        for line in (line.decode(errors="replace") for line in lines):
-            if line.startswith('{"error":'):
-                error = json.loads(line)["error"]
-            elif line.startswith("missing: "):
-                # The error has these too.
-                log.debug("%s", line)
-            elif is_quiet or line.startswith("warning: "):
-                log.warning("%s", line.strip().removeprefix("warning: "))
-            else:
-                log.info("%s", line)
+        for line in lines:
+            yield line.decode(errors="replace")
         if has_ended:
-            return error
-        await sleep(POLL_SECONDS)
+            return
+        # The end of a call is noticed within a tenth of its time.
+        await sleep(min(POLL_SECONDS, max(POLL_SECONDS / 10, (monotonic() - began) / 10)))
+
+
+def _log(line: str, *, is_quiet: bool) -> None:
+    if line.startswith("missing: "):
+        # The error has these too.
+        log.debug("%s", line)
+    elif is_quiet or line.startswith("warning: "):
+        log.warning("%s", line.strip().removeprefix("warning: "))
+    else:
+        log.info("%s", line.strip())

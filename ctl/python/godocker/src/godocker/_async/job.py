@@ -4,13 +4,14 @@ import logging
 import math
 import os
 from asyncio import sleep
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from time import monotonic
 from typing import Any, Literal, Self, Unpack
 
 import httpx
 
 from .. import fields
+from .._program import PathName
 from .._records import LogPart, Record
 from .._responses import is_finished, parsed
 from .._rows import Row
@@ -21,11 +22,10 @@ from ..rest.api.jobs import cancel_job, list_tasks, show_job, wait_job
 from ..rest.types import UNSET, Unset
 from .goctl import run_goctl
 from .origin import check_currency
-from .plan import AsyncPlan, describe_changes, request_plan
 from .request import LocalInputs
+from .rerun import describe_changes, request_plan
 from .streams import LONG_POLL_SECONDS, LogStream, read_records
 from .transport import Connection
-from .upload import PathName
 
 PAGE_TASKS_MAX = 5000
 
@@ -114,7 +114,7 @@ class AsyncJob:
         script_file: PathName | None = None,
         idempotency_key: str | None = None,
         **changes: Unpack[fields.JobRequest],
-    ) -> AsyncPlan:
+    ) -> "AsyncPlan":
         """Runs the job or the selected tasks again, as `goctl rerun` does.
 
         The arguments from `uploads` on are those of `submit`. Each replaces what the job had,
@@ -138,17 +138,14 @@ class AsyncJob:
         if self.task is not None and indices is not None:
             raise InputError(f"indices: {self} is one task: select from cluster.job({self.id})")
         inputs = LocalInputs(
-            uploads=() if uploads is None else uploads,
+            uploads=uploads,
             environment=environment,
             rows=rows,
             sheet=sheet,
             sheet_options=sheet_options,
             script_file=script_file,
         )
-        patch = dict(changes)
-        if uploads is not None:
-            patch["uploads"] = []
-        body = await describe_changes(self._http, self.id, patch, inputs)
+        body = await describe_changes(self._http, self.id, dict(changes), inputs, accept=accept)
         body.update(
             changed=changed,
             failed=failed,
@@ -197,25 +194,20 @@ class AsyncJob:
         state = ",".join(states)
         cursor: str | Unset = UNSET
         while True:
-            try:
-                response = await list_tasks.asyncio_detailed(
-                    str(self),
-                    client=self._rest,
-                    tasks=UNSET if indices is None else indices,
-                    state=state or UNSET,
-                    last_line=last_line,
-                    full=full,
-                    limit=PAGE_TASKS_MAX,
-                    cursor=cursor,
-                    fields=has_fields or UNSET,
-                    sort=UNSET if sort is None else sort,
-                    allow_missing_results=allow_missing_results or UNSET,
-                )
-                page = parsed(response)
-            except ApiError as error:
-                if has_fields and "unknown field `" in error.detail:
-                    raise Error("this head is too old for fields and sort: upgrade it") from error
-                raise
+            response = await list_tasks.asyncio_detailed(
+                str(self),
+                client=self._rest,
+                tasks=UNSET if indices is None else indices,
+                state=state or UNSET,
+                last_line=last_line,
+                full=full,
+                limit=PAGE_TASKS_MAX,
+                cursor=cursor,
+                fields=has_fields or UNSET,
+                sort=UNSET if sort is None else sort,
+                allow_missing_results=allow_missing_results or UNSET,
+            )
+            page = parsed(response)
             for warning in set(page.warnings or []) - warned:
                 warned.add(warning)
                 logging.getLogger("godocker").warning("job %s: %s", self, warning)
@@ -258,7 +250,7 @@ class AsyncJob:
         return [{key: row.get(key) for key in keys} for row in rows]
 
     async def _check_currency(self, indices: str | None, allow_outdated: bool) -> None:
-        await check_currency(self._http, self.id, self.task, indices, allow_outdated=allow_outdated)
+        await check_currency(self._http, str(self), indices, allow_outdated=allow_outdated)
 
     async def task_logs(
         self,
@@ -414,6 +406,60 @@ class AsyncJob:
         return parsed(
             await wait_job.asyncio_detailed(str(self), client=self._rest, timeout=seconds)
         )
+
+
+class AsyncPlan:
+    """What `rerun` has submitted, or would submit.
+
+    Attributes:
+        jobs: the new jobs, each after those whose results it takes; empty in a dry run
+        steps: for each planned job, what runs and why
+        notes: what the cluster has decided
+        warnings: where the results may differ from those of a fresh run
+    """
+
+    def __init__(self, plan: dict[str, Any], job: Callable[[int], AsyncJob]) -> None:
+        self.jobs = [job(step["id"]) for step in plan["jobs"] if step.get("id")]
+        self.steps: list[str] = [step["summary"] for step in plan["jobs"]]
+        self.notes: list[str] = plan["notes"]
+        self.warnings: list[str] = plan["warnings"]
+        self._last = job(plan["last"]) if plan.get("last") else None
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.steps}>"
+
+    @property
+    def last(self) -> AsyncJob:
+        """The job with the results of the last step, which may be an earlier one."""
+        if self._last is None:
+            raise Error("this plan was not submitted, so it has no jobs")
+        return self._last
+
+    async def wait(self, timeout: float = math.inf, *, check: bool = False) -> list[models.Job]:
+        """Waits for `jobs` and `last`, and returns the statuses of `jobs`. Warns of each failure.
+
+        Raises:
+            TimeoutError: after `timeout` seconds in all; the jobs continue
+            JobFailedError: with `check`, for the first job that has not succeeded
+            Error: in a dry run; with `check`, if a path in `keep` could not be kept
+        """
+        deadline = monotonic() + timeout
+        planned = {job.id: job for job in self.jobs}
+        statuses, required = [], []
+        for job in (planned | {self.last.id: self.last}).values():
+            status = await job.wait(max(0, deadline - monotonic()))
+            if job.id in planned:
+                statuses.append(status)
+            elif status.lineage and status.lineage.repaired_by:
+                # An earlier job keeps its state when its tasks are repaired.
+                continue
+            required.append(job)
+            if status.state != "succeeded":
+                logging.getLogger("godocker").warning("%s", JobFailedError(status))
+        if check:
+            for job in required:
+                await job.wait(max(0, deadline - monotonic()), check=True)
+        return statuses
 
 
 def _normalized(path: str) -> str:

@@ -1,31 +1,29 @@
-"""Completes the request of a submission, or the changes of a rerun, from local files."""
+"""Lets goctl complete a submission, or the changes of a rerun, from local files."""
 
-import logging
+import json
 import os
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
-import httpx
-
+from .._config import Config
+from .._program import PathName
 from .._rows import Row, add_rows
-from .._study import file_name, folder_key
 from ..errors import InputError
-from .upload import PathName, add_sheet, attach
+from .goctl import call_goctl
 
-# A line with options among the comments at the top of a script.
-DIRECTIVE = re.compile(r"\A(?:[ \t]*(?:#.*)?\n)*?[ \t]*#(GO|SBATCH|PBS|BSUB|\$)[ \t]*-")
+# goctl decides whether the rows of a longer request become an upload.
+PLAIN_CHARS_MAX = 1_000_000
+UPLOAD_ID_PREFIX = "sha256:"
 
-log = logging.getLogger("godocker")
+Json = dict[str, Any]
 
 
 @dataclass(frozen=True, kw_only=True)
 class LocalInputs:
     """The arguments of `submit` and `rerun` that are not sent as they are."""
 
-    uploads: PathName | Iterable[PathName]
+    uploads: PathName | Iterable[PathName] | None
     environment: PathName | None
     rows: Iterable[Row] | None
     sheet: PathName | None
@@ -34,50 +32,66 @@ class LocalInputs:
 
 
 async def complete(
-    http: httpx.AsyncClient, request: dict[str, Any], inputs: LocalInputs, earlier: dict[str, Any]
-) -> dict[str, Any]:
-    """Adds the inputs to `request`, and returns `sheet`, `sheet_format`, `script` and `folder`.
+    config: Config,
+    request: Json,
+    inputs: LocalInputs,
+    *,
+    rerun_of: int | None = None,
+    accept: bool = False,
+) -> tuple[Json, Json]:
+    """Sends the inputs. Returns the request with them, and the parameters that name their files."""
+    request = _with_inputs(request, inputs)
+    named = [*request.get("uploads", []), *filter(None, [request.get("environment")])]
+    has_files = any(not name.startswith(UPLOAD_ID_PREFIX) for name in named)
+    has_files |= inputs.sheet is not None or inputs.script_file is not None
+    if not has_files and rerun_of is None and len(json.dumps(request)) <= PLAIN_CHARS_MAX:
+        return request, {}
+    options = dict(inputs.sheet_options or {})
+    if "worksheet" in options:
+        options["worksheet"] = str(options["worksheet"])
+    if "header_row" in options:
+        options["header_row"] = int(options["header_row"])
+    prepared = await call_goctl(
+        config,
+        "prepare",
+        request=request,
+        rerun_of=rerun_of,
+        accept=bool(accept),
+        sheet=path_text(inputs.sheet),
+        sheet_options=options,
+        script_file=path_text(inputs.script_file),
+    )
+    files = prepared["files"].items()
+    return prepared["request"], {name: value for name, value in files if value is not None}
 
-    `earlier` is the request that a rerun changes, and is empty for a submission.
-    """
-    if inputs.script_file is not None:
-        _add_script(request, Path(inputs.script_file), is_rerun=bool(earlier))
+
+def path_text(path: PathName | None) -> str | None:
+    """Returns a path for goctl, to which `-` would be the standard input."""
+    text = None if path is None else os.fspath(path)
+    return "./-" if text == "-" else text
+
+
+def texts(argument: str, values: PathName | Iterable[PathName]) -> list[str]:
+    """Returns one name or path, or several, as a list."""
+    if isinstance(values, str | os.PathLike):
+        return [os.fspath(values)]
+    if not isinstance(values, Iterable):
+        raise TypeError(f"{argument} takes a name, or a list of names")
+    return [os.fspath(value) for value in values]
+
+
+def _with_inputs(request: Json, inputs: LocalInputs) -> Json:
+    request = dict(request)
+    if inputs.script_file is not None and (request.get("script") or request.get("argv")):
+        raise InputError("script_file excludes script and argv: use one of them")
     if inputs.rows is not None:
         add_rows(request, inputs.rows)
-    if inputs.sheet is not None:
-        await add_sheet(http, request, inputs.sheet, inputs.sheet_options or {}, earlier)
-    paths = await attach(http, request, inputs.uploads, inputs.environment, earlier)
-    study: dict[str, Any] = {"folder": folder_key(paths)} if paths else {}
-    if inputs.sheet is not None:
-        study["sheet_format"] = _sheet_format(inputs.sheet_options or {})
-    for parameter, file in ("sheet", inputs.sheet), ("script", inputs.script_file):
-        if file is not None and os.path.isfile(file):
-            study[parameter] = file_name(Path(file))
-    return study
-
-
-def _sheet_format(options: dict[str, str | int]) -> dict[str, str | int]:
-    """Returns the `SheetFormat` for options that the cluster has accepted."""
-    given: dict[str, str | int] = {"kind": "table"}
-    for name in "worksheet", "separator", "keep":
-        if name in options:
-            given[name] = str(options[name])
-    if "header_row" in options:
-        given["header_row"] = int(options["header_row"])
-    return given
-
-
-def _add_script(request: dict[str, Any], path: Path, *, is_rerun: bool) -> None:
-    if request.get("script") or request.get("argv"):
-        raise InputError("script_file excludes script and argv: use one of them")
-    try:
-        request["script"] = path.read_text("utf-8-sig")
-    except (OSError, UnicodeError) as error:
-        raise InputError(f"script_file: cannot read {path}: {error}") from error
-    if directive := DIRECTIVE.search(request["script"]):
-        if not is_rerun:
-            raise InputError(
-                f"script_file: the #{directive[1]} lines of {path} would be ignored: pass their "
-                "options as arguments, and the text of the file as script"
-            )
-        log.warning("%s: #%s lines are ignored: pass the options as arguments", path, directive[1])
+    if inputs.sheet is not None and any(map(request.get, ("rows", "entries", "columns"))):
+        raise InputError("sheet excludes rows, entries and columns: use one of them")
+    if inputs.uploads is not None:
+        request["uploads"] = texts("uploads", inputs.uploads)
+        if "" in request["uploads"]:
+            raise InputError('uploads: a path is empty: the current directory is "."')
+    if inputs.environment is not None:
+        request["environment"] = os.fspath(inputs.environment)
+    return request

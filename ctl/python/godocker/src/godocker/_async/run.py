@@ -6,14 +6,12 @@ import math
 from collections.abc import Callable, Iterable, Mapping
 from time import monotonic
 
-import httpx
-
+from .._program import PathName
 from ..errors import Error
 from ..rest import models
-from .form import Filling, Value
+from .form import Value, fill
 from .job import AsyncJob
-from .transport import REPEATABLE
-from .upload import PathName
+from .transport import REPEATABLE, Connection
 
 POLL_SECONDS = 1.0
 # The samples that one response can have.
@@ -29,7 +27,7 @@ class AsyncRun:
         id: that of its first job
     """
 
-    def __init__(self, http: httpx.AsyncClient, id: int, job: Callable[[int], AsyncJob]) -> None:
+    def __init__(self, http: Connection, id: int, job: Callable[[int], AsyncJob]) -> None:
         self.id = id
         self._http = http
         self._job = job
@@ -110,9 +108,16 @@ class AsyncRun:
         """
         shown = (await self._http.get(f"/api/v1/runs/{self.id}/form")).json()
         shown["request"].update(memory_bytes=memory_bytes, time_limit_seconds=time_limit_seconds)
-        filling = Filling(self._http, shown)
-        await filling.add(files, samples, sheet, values)
-        response = await filling.submit(f"/api/v1/runs/{self.id}/corrections", confirmed=confirmed)
+        response = await fill(
+            self._http.config,
+            shown,
+            f"/runs/{self.id}/corrections",
+            files=files,
+            samples=samples,
+            sheet=sheet,
+            values=values,
+            confirmed=confirmed,
+        )
         return list(response["summary"])
 
     async def cancel(self) -> None:

@@ -44,7 +44,7 @@ class Failover(httpx.AsyncBaseTransport):
         has_tls = all(head.scheme == "https" for head in self._heads)
         self._proxy = config.proxy if has_tls else None
         self._transport = httpx.AsyncHTTPTransport(
-            verify=config.ssl_context(), limits=limits, proxy=self._proxy
+            verify=config.ssl_context(), limits=limits, proxy=self._proxy, uds=config.socket
         )
         self._retry_seconds = retry_seconds
 
