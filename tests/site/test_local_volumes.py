@@ -134,7 +134,7 @@ def test_probe_tells_an_export_from_a_copy_and_only_if_it_may_write(site, is_sha
 @pytest.mark.parametrize(
     "name, cause", [("fuse", "does not record each write"), ("copies", "different copies")]
 )
-def test_study_refuses_large_inputs_whose_changes_the_volume_cannot_tell(site, name, cause):
+def test_study_refuses_a_volume_that_cannot_tell_each_change(site, name, cause):
     nodes = NODES if name == "copies" else NODES[:1]
 
     def on_all(script):
@@ -151,10 +151,6 @@ def test_study_refuses_large_inputs_whose_changes_the_volume_cannot_tell(site, n
         site.volume(name, nodes=nodes)
         site.wait_volume(name, nodes=nodes)
         on_all("echo one > small; seq 60000 > large; touch -d 2020-01-01 small large")
-        assert study("small").endswith("one")
-        on_all("echo two > small; touch -d 2020-01-01 small")
-        assert study("small").endswith("two")
-
         refusal = study("large", code=125)
         assert cause in refusal and f"volume set {name} --trust-times" in refusal
         plain = ["-q", "--mem", "64M", "--wait", "--input", f"{name}/large", "--", "true"]
@@ -163,6 +159,9 @@ def test_study_refuses_large_inputs_whose_changes_the_volume_cannot_tell(site, n
         site.goctl("alice", "rerun", "--changed", "--accept", job)
 
         site.admin("volume", "set", name, "--trust-times")
+        assert study("small").endswith("one")
+        on_all("echo two > small; touch -d 2020-01-01 small")
+        assert study("small").endswith("two")
         assert study("large").endswith("60000")
         jobs = site.goctl("alice", "ps", "--all", "-q")
         on_all("chmod 444 large; touch other")
@@ -173,6 +172,22 @@ def test_study_refuses_large_inputs_whose_changes_the_volume_cannot_tell(site, n
     finally:
         site.admin("volume", "rm", "-y", name)
         site.on("process1", f"! mountpoint -q {name} || umount -l {name}")
+
+
+def test_what_was_trusted_is_compared_once_the_trust_ends(site):
+    def study():
+        step = ["--study", "trust", "--watch", "none", "--input", "trust/large"]
+        return site.run(*step, "--", "head", "-c1", "large")[-1]
+
+    site.volume("trust", "--trust-times", nodes=["process1"])
+    site.wait_volume("trust", nodes=["process1"])
+    fill = "yes {} | head -c 300k > trust/large; touch -d 2020-01-01 trust/large"
+    site.on("process1", fill.format("a"))
+    assert study() == "a"
+    site.on("process1", fill.format("b"))
+    assert study() == "a"
+    site.admin("volume", "set", "trust", "--trust-times=no")
+    assert study() == "b"
 
 
 def test_nodes_create_the_directory_of_each_user(site):

@@ -93,7 +93,7 @@ pub trait FileBackend: Send + Sync {
     async fn fingerprints(
         &self,
         volume: FileRef,
-        paths: Vec<String>,
+        paths: Vec<model::files::fingerprint::AskedPath>,
     ) -> Result<model::files::fingerprint::Fingerprints, BackendError>;
 }
 

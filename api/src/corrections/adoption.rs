@@ -137,12 +137,11 @@ pub(crate) async fn adopt(
                 .sheet,
         ));
     }
-    Box::pin(
-        planning
-            .records
-            .find_changed_inputs(&caller, &adopted, false),
-    )
-    .await?;
+    // The declaration has refused each volume that cannot tell a change.
+    let compared = planning
+        .records
+        .find_changed_inputs(&caller, &adopted, true);
+    Box::pin(compared).await?;
     let Records {
         study: earlier,
         stored,

@@ -93,10 +93,19 @@ impl Inputs {
         for (path, position) in &positions {
             paths[*position] = path;
         }
-        let is_exact = !self.are_accepted;
-        // Not every task has a record of what it has read, so small inputs need their ctime too.
-        let needs_stamps = |_, found: &Fingerprint| is_exact && *found != Fingerprint::Missing;
-        let found = fingerprints(caller, project, &paths, needs_stamps).await?;
+        let are_accepted = self.are_accepted;
+        let unreliable = |error: Error| {
+            let hint = format!(
+                "add --accept if its files have not changed, or {}",
+                error.hint
+            );
+            if are_accepted {
+                Ok(())
+            } else {
+                Err(error.with_hint(hint))
+            }
+        };
+        let found = fingerprints(caller, project, &paths, |_| false, unreliable).await?;
         let state = caller.service.local_snapshot().data;
         let mut changed = Vec::new();
         let mut expected = Vec::new();

@@ -46,7 +46,7 @@ pub(crate) struct Declared {
     pub(crate) specs: Vec<JobSpec>,
     /// How many of its files are on volumes. The uploads of rows follow them.
     pub(super) files_on_volumes: usize,
-    /// The newest change of a folder above any input, in nanoseconds.
+    /// The newest change of a folder above any path, in nanoseconds.
     pub(super) folders_changed_at: i64,
 }
 

@@ -86,7 +86,9 @@ impl Draft {
             let has_lost =
                 Box::pin(outcomes.find_losses(caller, snapshot, &specs, &plan, request.mode))
                     .await?;
-            if !has_misread && !has_lost {
+            let has_moved =
+                Box::pin(outcomes.find_other_folders(caller, &study, &inputs, &plan)).await?;
+            if !has_misread && !has_lost && !has_moved {
                 blocking::discard(keys);
                 return Ok(Draft {
                     specs,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::files::record::VolumeFilesQuery;
 use futures_util::{StreamExt, stream};
-use model::files::fingerprint::{Detail, ExpectedInputs, Fingerprint, has_stamps};
+use model::files::fingerprint::{AskedPath, Detail, ExpectedInputs, Fingerprint};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Location, VolumePath};
 use model::files::volume_view::Sharing;
@@ -80,7 +80,7 @@ pub(super) struct Examined {
     pub(super) changes: Vec<Changes>,
     /// For each step, the paths that it reads after another has written them.
     pub(super) written: Vec<BTreeSet<String>>,
-    /// The newest change of a folder above any input, in nanoseconds.
+    /// The newest change of a folder above any path, in nanoseconds.
     pub(super) folders_changed_at: i64,
 }
 
@@ -100,13 +100,14 @@ pub(crate) fn volume_inputs(spec: &JobSpec, row: &TaskRow<'_>) -> Result<Vec<Str
     Ok(sources)
 }
 
-/// Asks the nodes about these `VOLUME/PATH`, as the caller sees them in a project. Refuses a path
-/// for which `needs_stamps` is true, if its volume has none that count.
+/// Asks the nodes about these `VOLUME/PATH`, as the caller sees them in a project. `is_output` gets
+/// the position of a path. `unreliable` may refuse a volume that cannot tell each change.
 pub(crate) async fn fingerprints(
     caller: &Caller,
     project: &str,
     paths: &[&str],
-    needs_stamps: impl Fn(usize, &Fingerprint) -> bool,
+    is_output: impl Fn(usize) -> bool,
+    unreliable: impl Fn(Error) -> Result<(), Error>,
 ) -> Result<Vec<Fingerprint>, Error> {
     let mut by_volume = BTreeMap::<_, Vec<usize>>::new();
     for (position, path) in paths.iter().enumerate() {
@@ -126,25 +127,18 @@ pub(crate) async fn fingerprints(
         let count = ASKED_BYTES_MAX / longest.unwrap_or_default().max(1);
         let mut requests = Vec::new();
         for asked in positions.chunks(count.clamp(1, ASKED_PATHS_MAX)) {
-            let names = asked.iter().map(|at| below(at).to_owned()).collect();
-            requests.push(directory.fingerprints(names));
+            let asked = asked.iter().map(|at| AskedPath {
+                path: below(at).into(),
+                is_output: is_output(*at),
+            });
+            requests.push(directory.fingerprints(asked.collect()));
         }
         let mut answers = stream::iter(requests).buffered(REQUESTS_MAX);
         let mut positions = positions.iter();
         while let Some(answer) = answers.next().await {
             let answer = answer?;
-            let doubt = lack_of_stamps(&state, volume, answer.has_stamps);
-            let trusts_times = trusts_times(&state, volume);
-            for (mut found, at) in answer.paths.into_iter().zip(&mut positions) {
-                if trusts_times {
-                    if let Fingerprint::Found { digest, .. } = &mut found {
-                        *digest = Detail::Times.of(*digest);
-                    }
-                } else if let Some(cause) = doubt
-                    && needs_stamps(*at, &found)
-                {
-                    return Err(cannot_compare(paths[*at], cause));
-                }
+            check_reliable(&state, volume, answer.has_stamps).or_else(&unreliable)?;
+            for (found, at) in answer.paths.into_iter().zip(&mut positions) {
                 all[*at] = found;
             }
         }
@@ -152,29 +146,25 @@ pub(crate) async fn fingerprints(
     Ok(all)
 }
 
-/// True if a node has not read a path, since it is large.
-fn is_unread(found: &Fingerprint) -> bool {
-    matches!(found, Fingerprint::Found { digest, .. } if has_stamps(*digest))
-}
-
-/// Why the stamps that a node has found on a volume may miss a change.
-fn lack_of_stamps(state: &State, volume: &str, has_stamps: bool) -> Option<&'static str> {
-    if !has_stamps {
-        return Some("its file system does not record each write");
-    }
-    (!has_one_copy(state, volume)).then_some("the nodes may have different copies of it")
-}
-
-fn cannot_compare(path: &str, cause: &str) -> Error {
-    let volume = VolumePath::split(path).volume;
-    Error::new(
+/// Fails if what a node has found on a volume may miss a change, unless that is accepted.
+fn check_reliable(state: &State, volume: &str, has_stamps: bool) -> Result<(), Error> {
+    let cause = if trusts_times(state, volume) {
+        return Ok(());
+    } else if !has_stamps {
+        "its file system does not record each write"
+    } else if !has_one_copy(state, volume) {
+        "the nodes may have different copies of it"
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(
         Code::Conflict,
-        format!("a change of {path:.200} could go unnoticed: {cause}"),
+        format!("a change of a file on the volume {volume} could go unnoticed: {cause}"),
         format!(
-            "use another volume, or ask an administrator to let size and time decide: goctl admin \
-             volume set {volume} --trust-times"
+            "ask an administrator to let size and time decide: goctl admin volume set {volume} \
+             --trust-times"
         ),
-    )
+    ))
 }
 
 fn trusts_times(state: &State, path: &str) -> bool {
@@ -349,11 +339,10 @@ impl Paths {
         for paths in self.all.chunk_by(|one, next| one.step == next.step) {
             let texts = Vec::from_iter(paths.iter().map(|path| path.text.as_str()));
             let project = &self.steps[paths[0].step].project;
-            // Only its ctime tells that an output was edited.
-            let needs_stamps =
-                |at: usize, found: &Fingerprint| paths[at].usage.is_output() || is_unread(found);
-            found.extend(fingerprints(caller, project, &texts, needs_stamps).await?);
+            let is_output = |at: usize| paths[at].usage.is_output();
+            found.extend(fingerprints(caller, project, &texts, is_output, Err).await?);
         }
+        let state = caller.service.local_snapshot().data;
         let mut all = Examined {
             files: Vec::new(),
             changes: vec![Changes::new(); self.steps.len()],
@@ -362,7 +351,10 @@ impl Paths {
         };
         for (position, (path, found)) in self.all.into_iter().zip(found).enumerate() {
             let step = &self.steps[path.step].name;
-            let mut file = File::default();
+            let mut file = File {
+                trusts_times: trusts_times(&state, &path.text),
+                ..File::default()
+            };
             if overlaps.written.contains(&position) {
                 // The run that writes it is in the key, so it may change until the task starts.
                 all.written[path.step].insert(path.text.clone());
@@ -372,19 +364,21 @@ impl Paths {
                 if let Fingerprint::Found {
                     changed_at,
                     folders_changed_at,
+                    folder,
                     has_entries,
                     ..
                 } = found
                 {
+                    all.folders_changed_at = all.folders_changed_at.max(folders_changed_at);
                     if path.usage.is_output() {
                         let end = written_until.get(step);
                         file.is_edited = end.is_some_and(|end| is_after(changed_at, *end));
                         file.changed_at = u64::try_from(changed_at / 1_000_000).unwrap_or(0);
                         file.has_entries = has_entries;
+                        file.folder = folder.filter(|_| !file.trusts_times);
                         file.is_read = overlaps.read.contains(&path.text);
                     } else {
                         all.add_change(&path, changed_at);
-                        all.folders_changed_at = all.folders_changed_at.max(folders_changed_at);
                     }
                 }
             }

@@ -23,6 +23,8 @@ use crate::service::error::{Code, Error};
 
 /// The tasks of a step whose durations stand for all that it repeats.
 const TIMED_TASKS_MAX: usize = 64;
+/// The runs whose records are read at once.
+const COMPARED_RUNS_MAX: usize = 1_000;
 
 /// The jobs of a study that the cluster still knows.
 #[derive(Clone, Default)]
@@ -33,13 +35,15 @@ pub(super) struct Outcomes {
     lost: BTreeSet<Place>,
     /// The runs that have read other inputs than their keys name.
     misread: BTreeSet<Place>,
+    /// The runs whose output folders were compared, each with whether these are others now.
+    has_other_folders: BTreeMap<Place, bool>,
 }
 
 /// What tells whether a run may have read other inputs than its key names.
 pub(super) struct OnVolumes {
     /// How many files of the declaration are on volumes.
     pub(super) files: usize,
-    /// The newest change of a folder above any input, in nanoseconds.
+    /// The newest change of a folder above any path, in nanoseconds.
     pub(super) folders_changed_at: i64,
     /// When the newest version was made. Each plan has checked the runs that it has reused.
     pub(super) planned_at: Timestamp,
@@ -183,6 +187,53 @@ impl Outcomes {
         Ok(!misread.is_empty())
     }
 
+    /// No output changes if another folder takes the place of one above it. Returns true if it has
+    /// found new runs to which that has happened.
+    pub(super) async fn find_other_folders(
+        &mut self,
+        caller: &Caller,
+        study: &Declaration,
+        volumes: &OnVolumes,
+        plan: &Plan,
+    ) -> Result<bool, Error> {
+        let mut suspects = Vec::new();
+        for (step, own) in study.steps.iter().zip(&plan.steps) {
+            for (task, verdict) in step.tasks.iter().zip(&own.verdicts) {
+                if let Verdict::Reuse(place) = *verdict
+                    && let Some(folders) = study.output_folders(task)
+                    && let Some(job) = self.jobs.get(&place.job)
+                    && is_after(volumes.folders_changed_at, job.submitted_at)
+                    && !self.has_other_folders.contains_key(&place)
+                {
+                    // The one task of a gang has the outputs of all its ranks.
+                    suspects.push((place, job.spec.width().max(1), folders));
+                }
+            }
+        }
+        let mut has_found = false;
+        for part in suspects.chunks(COMPARED_RUNS_MAX) {
+            let ranks = part.iter().flat_map(|(place, width, _)| {
+                (place.index..place.index + width).map(|index| JobId(place.job).task_at(index))
+            });
+            let ranks = Vec::from_iter(ranks);
+            let mut attempts = caller
+                .service
+                .results
+                .final_attempts(&ranks)
+                .await?
+                .into_iter();
+            for (place, width, folders) in part {
+                let own = attempts.by_ref().take(*width as usize);
+                let recorded = own.filter_map(|attempt| attempt?.results?.output_folders);
+                let recorded = recorded.reduce(u64::wrapping_add);
+                let is_other = recorded.is_some_and(|recorded| recorded != *folders);
+                self.has_other_folders.insert(*place, is_other);
+                has_found |= is_other;
+            }
+        }
+        Ok(has_found)
+    }
+
     /// Looks for the results that a plan reuses. Returns true if it has found new losses.
     pub(super) async fn find_losses(
         &mut self,
@@ -323,6 +374,10 @@ impl Runs for Outcomes {
         };
         let edited = self.jobs.get(&place.job).and_then(edited);
         edited.map_or(0, |job| job.0)
+    }
+
+    fn has_other_folders(&self, place: Place) -> bool {
+        self.has_other_folders.get(&place) == Some(&true)
     }
 
     fn end(&self, job: u64) -> Option<u64> {

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use api_types::studies::StudyStep;
+use model::files::staging::Input;
 use model::files::staging::rows::TaskRow;
-use model::files::staging::{Input, Location};
 use model::jobs::spec::JobSpec;
 use model::{JobId, row};
 use study::{Digest, Task};
@@ -101,14 +101,12 @@ pub(super) fn describe(
     };
     for output in outputs {
         let output = row.output(output).map_err(refuse)?;
-        if let Ok(Location::Volume(found)) = output.location() {
-            let name = output.appended_name();
-            let folder = format!("{}/{}", found.volume, found.path);
-            task.outputs.push(if name.contains(['*', '?', '[']) {
-                paths.add(spec, &folder, Use::OutputFolder)?
-            } else {
-                paths.add(spec, &(folder + name), Use::Output)?
-            });
+        if let Some(path) = output.path_on_volume() {
+            let usage = match output.has_wildcard_name() {
+                true => Use::OutputFolder,
+                false => Use::Output,
+            };
+            task.outputs.push(paths.add(spec, &path, usage)?);
         }
     }
     for text in step.watch.iter().flatten() {

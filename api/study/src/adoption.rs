@@ -25,6 +25,10 @@ impl Runs for NoRuns {
         0
     }
 
+    fn has_other_folders(&self, _: Place) -> bool {
+        false
+    }
+
     fn end(&self, _: u64) -> Option<u64> {
         None
     }

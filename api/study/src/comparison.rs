@@ -1,7 +1,5 @@
 //! Compares what a task would get with what an earlier run got. Studies and corrections share it.
 
-use primitives::fingerprint::Detail;
-
 use crate::{Digest, Outcome};
 
 /// All that a task gets.
@@ -44,13 +42,7 @@ pub fn differences(
         (!has_row).then_some(Difference::Row),
         (new.recipe != old.recipe).then_some(Difference::Recipe),
     ];
-    let is_other = move |at: &usize| {
-        let known = old.inputs.get(*at);
-        known.is_none_or(|known| !is_same_input(new.inputs[*at], *known))
-    };
-    let inputs = (0..new.inputs.len())
-        .filter(is_other)
-        .map(Difference::Input);
+    let inputs = differing(new.inputs, old.inputs).map(Difference::Input);
     let taken = differing(new.taken, old.taken).map(Difference::Taken);
     let outcome = (outcome != Outcome::Succeeded).then_some(Difference::Outcome(outcome));
     whole
@@ -61,26 +53,6 @@ pub fn differences(
         .chain(outcome)
 }
 
-/// Stamps count only if both have them, since an administrator can turn them off and on.
-fn is_same_input(new: Digest, old: Digest) -> bool {
-    new == old || new == Detail::Times.of(old) || Detail::Times.of(new) == old
-}
-
 fn differing(new: &[Digest], old: &[Digest]) -> impl Iterator<Item = usize> {
     (0..new.len()).filter(|position| old.get(*position) != new.get(*position))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stamps_count_only_if_both_inputs_have_them() {
-        let input = |time, stamps| primitives::fingerprint::digest(1, time, stamps);
-        assert!(!is_same_input(input(1, Some(4)), input(1, Some(8))));
-        assert!(!is_same_input(input(1, None), input(2, None)));
-        assert!(!is_same_input(input(1, Some(4)), input(2, None)));
-        assert!(is_same_input(input(1, None), input(1, Some(8))));
-        assert!(is_same_input(input(1, Some(4)), input(1, None)));
-    }
 }

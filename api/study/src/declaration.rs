@@ -100,6 +100,10 @@ pub struct File {
     pub path: String,
     /// `None` if it does not exist.
     pub fingerprint: Option<Digest>,
+    /// For an input: true if only its content, its size and its time count.
+    pub trusts_times: bool,
+    /// For an output: stands for the folder that has it, if that can be told from any other.
+    pub folder: Option<u64>,
     /// For an output: true if it has changed in any way since its step has ended.
     pub is_edited: bool,
     /// When it has last changed in any way, in milliseconds.
@@ -111,6 +115,13 @@ pub struct File {
 }
 
 impl Declaration {
+    /// Stands for the folders that have the outputs of a task, if there are any.
+    pub fn output_folders(&self, task: &Task) -> Option<u64> {
+        let mut folders = task.outputs.iter().map(|file| self.files[*file].folder);
+        let first = folders.next()??;
+        folders.try_fold(first, |all, own| Some(all.wrapping_add(own?)))
+    }
+
     /// True if no step takes the results of this one.
     pub(crate) fn is_final(&self, step: usize) -> bool {
         let tasks = self.steps.iter().filter_map(|other| other.tasks.first());

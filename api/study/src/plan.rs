@@ -38,7 +38,7 @@ pub struct StepPlan {
     pub dropped: Vec<String>,
     /// The changes of its program that the user accepts.
     pub accepted: BTreeSet<String>,
-    /// The changed inputs that the user accepts.
+    /// The changed inputs and outputs that the user accepts.
     pub accepted_inputs: BTreeSet<String>,
     /// The successful runs whose place its new tasks take.
     pub repeated: Vec<Place>,
@@ -134,13 +134,15 @@ impl<'a> Pass<'a> {
                     if found.recipe != recipe {
                         accepted.insert(found.recipe);
                     }
+                    self.keep_fingerprints(task, &mut record, found);
+                    record.accepted_folders = found.accepted_folders;
                     if step.accepts_files {
                         accepted_inputs.extend(self.changed_inputs(task, &record, found));
-                    }
-                    // An input that is gone, or has no stamps now, keeps its fingerprint.
-                    for (own, known) in record.inputs.iter_mut().zip(&found.inputs) {
-                        if *own == Digest::default() || *own == Detail::Times.of(*known) {
-                            *own = *known;
+                        let is_moved = self.has_other_folders(task, found);
+                        let edited = self.outputs(task).filter(|it| it.is_edited || is_moved);
+                        accepted_inputs.extend(edited.map(|file| file.path.clone()));
+                        if is_moved {
+                            record.accepted_folders = self.study.output_folders(task);
                         }
                     }
                     record.run = found.run;
@@ -196,6 +198,29 @@ impl<'a> Pass<'a> {
             repeated,
             resumed,
             mixed_folder,
+        }
+    }
+
+    /// An input that is gone, or whose stamps do not count for now, keeps its fingerprint.
+    fn keep_fingerprints(&self, task: &Task, new: &mut Record, old: &Record) {
+        for ((own, known), file) in new.inputs.iter_mut().zip(&old.inputs).zip(&task.inputs) {
+            let file = &self.study.files[*file];
+            if file.fingerprint.is_none()
+                || file.trusts_times && Detail::Times.is_equal(*own, *known)
+            {
+                *own = *known;
+            }
+        }
+    }
+
+    /// True if another folder has taken the place of one above the outputs of a run.
+    fn has_other_folders(&self, task: &Task, old: &Record) -> bool {
+        match old.accepted_folders {
+            Some(known) => self
+                .study
+                .output_folders(task)
+                .is_some_and(|now| now != known),
+            None => self.runs.has_other_folders(old.place),
         }
     }
 
@@ -306,6 +331,7 @@ impl<'a> Pass<'a> {
             version: self.new.version,
             is_transient: step.writes_outside || step.order == Order::Always,
             is_mixed: self.outputs(task).any(|file| file.has_entries),
+            accepted_folders: None,
         }
     }
 
@@ -419,7 +445,7 @@ impl<'a> Pass<'a> {
                 if is_archived || (is_accepted && may_be_restored) {
                     None
                 } else if is_equal(Detail::Times) {
-                    Some(Reason::Touched(file.path.clone()))
+                    (!file.trusts_times).then(|| Reason::Touched(file.path.clone()))
                 } else {
                     Some(Reason::Input(file.path.clone()))
                 }
@@ -444,11 +470,12 @@ impl<'a> Pass<'a> {
             return Some(Reason::EditedResults);
         }
         // No plan has looked at the outputs of a row while a pilot left it out.
+        let is_moved = self.has_other_folders(task, old);
         let is_edited = |file: &File| {
             if is_last {
-                file.is_edited && !is_accepted
+                (file.is_edited || is_moved) && !is_accepted
             } else {
-                Some(file.changed_at) > self.runs.end(old.place.job)
+                is_moved || Some(file.changed_at) > self.runs.end(old.place.job)
             }
         };
         self.outputs(task).find_map(|file| match file.fingerprint {
@@ -494,7 +521,10 @@ impl<'a> Pass<'a> {
             let old = self.old.current(&step.name).iter();
             let new = self.new.steps[&step.name].iter();
             let is_equal = |(old, new): (&Record, &Record)| {
-                old.run == new.run && old.recipe == new.recipe && old.inputs == new.inputs
+                old.run == new.run
+                    && old.recipe == new.recipe
+                    && old.inputs == new.inputs
+                    && old.accepted_folders == new.accepted_folders
             };
             let mut outputs = step.tasks.iter().flat_map(|task| &task.outputs);
             // The time of the new version records that such an edit is accepted.

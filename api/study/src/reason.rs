@@ -51,7 +51,7 @@ impl fmt::Display for Reason {
             Reason::Row => write!(out, "its row has changed"),
             Reason::Input(path) => write!(out, "{path} has changed"),
             Reason::Touched(path) => write!(out, "{path} may have changed"),
-            Reason::Misread => write!(out, "a folder above its inputs was replaced while it ran"),
+            Reason::Misread => write!(out, "it has read other inputs than were planned"),
             Reason::Taken(step) => write!(out, "the results of {step} have changed"),
             Reason::Unsuccessful(state) => write!(out, "it has ended as {state}"),
             Reason::Lost => write!(out, "its results are gone"),

@@ -10,6 +10,9 @@ pub trait Runs {
     /// A number that changes when somebody edits the results of a run; 0 before that.
     fn edits(&self, place: Place) -> u64;
 
+    /// True if the folders that now have the outputs of a run are not those that it has filled.
+    fn has_other_folders(&self, place: Place) -> bool;
+
     /// When a job has finished, in milliseconds.
     fn end(&self, job: u64) -> Option<u64>;
 }

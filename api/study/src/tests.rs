@@ -65,6 +65,10 @@ impl Runs for Cluster {
         0
     }
 
+    fn has_other_folders(&self, _: Place) -> bool {
+        false
+    }
+
     fn end(&self, _: u64) -> Option<u64> {
         None
     }

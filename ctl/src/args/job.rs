@@ -300,6 +300,9 @@ pub struct OneStep {
     /// Keep its finished tasks, although script, uploads, variables, packages or image have changed
     #[arg(long, requires = "study")]
     pub accept: bool,
+    /// Keep its finished tasks, although its files on volumes were moved or restored
+    #[arg(long, requires = "study")]
+    pub accept_inputs: bool,
     /// Run all its tasks again
     #[arg(long, requires = "study", conflicts_with = "accept")]
     pub force: bool,

@@ -9,7 +9,7 @@ const TIMES_BITS: u32 = 88;
 pub enum Detail {
     /// Names, sizes and the targets of links, and all bytes if the path was read.
     Content,
-    /// The time of modification of each file.
+    /// The time of modification of each file, and whether it is executable.
     Times,
     /// The inode and the ctime of each file, unless the path was read.
     #[default]
@@ -20,24 +20,14 @@ pub enum Detail {
 pub fn digest(content: u64, times: u64, stamps: Option<u64>) -> [u8; 16] {
     let content = u128::from(content) & Detail::Content.mask();
     let times = (u128::from(times) << CONTENT_BITS) & Detail::Times.mask();
-    let stamps = stamps.map_or(0, |stamps| u128::from(stamps | 1) << TIMES_BITS);
+    let stamps = u128::from(stamps.unwrap_or(0)) << TIMES_BITS;
     (stamps | times | content).to_be_bytes()
 }
 
-/// True if a digest depends on what a file system records, since its path was not read.
-pub fn has_stamps(digest: [u8; 16]) -> bool {
-    Detail::Times.of(digest) != digest
-}
-
 impl Detail {
-    /// A digest without the details after this one.
-    pub fn of(self, digest: [u8; 16]) -> [u8; 16] {
-        (u128::from_be_bytes(digest) & self.mask()).to_be_bytes()
-    }
-
     /// True if two digests differ at most in the details after this one.
     pub fn is_equal(self, one: [u8; 16], other: [u8; 16]) -> bool {
-        self.of(one) == self.of(other)
+        (u128::from_be_bytes(one) ^ u128::from_be_bytes(other)) & self.mask() == 0
     }
 
     fn mask(self) -> u128 {

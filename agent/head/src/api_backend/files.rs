@@ -187,7 +187,7 @@ impl FileBackend for WorkerFiles {
     async fn fingerprints(
         &self,
         volume: FileRef,
-        paths: Vec<String>,
+        paths: Vec<model::files::fingerprint::AskedPath>,
     ) -> Result<model::files::fingerprint::Fingerprints, BackendError> {
         let count = paths.len();
         match self

@@ -190,9 +190,13 @@ impl Root {
         to: &Path,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
+        let named = from;
         let from = RelativePath::parse(from.as_os_str().as_bytes())?;
         let to = RelativePath::parse(to.as_os_str().as_bytes())?;
         self.as_user(|| {
+            if matches!(method, Method::CopyComplete) {
+                metadata::refresh_folders(source, [named].into_iter());
+            }
             let path = from.bytes();
             let fd = open_with_error(source.fd(), from, O_PATH_FLAGS, MOUNT_CROSSING)?;
             let stat = fstat(&fd).map_err(error_of("open", path))?;

@@ -69,7 +69,7 @@ impl AttemptDirs {
 impl Sum {
     /// Describes a path. Reads a small one, unless it is as when it was last read.
     pub(crate) fn of(survey: &mut Survey<'_>, path: &str) -> Result<Sum, PathError> {
-        let mut sum = Sum::default().with_all(survey, path)?;
+        let mut sum = Sum::unread(survey, path)?;
         if sum.size > READ_BYTES_MAX {
             return Ok(sum);
         }
@@ -92,6 +92,11 @@ impl Sum {
             contents.insert((survey.uid(), sum.state()), bytes);
         }
         Ok(sum)
+    }
+
+    /// Describes a path without its content.
+    pub(crate) fn unread(survey: &mut Survey<'_>, path: &str) -> Result<Sum, PathError> {
+        Sum::default().with_all(survey, path)
     }
 
     pub(crate) fn digest(&self) -> [u8; 16] {
@@ -143,7 +148,11 @@ impl Sum {
             &[b"file", &found.size.to_be_bytes()],
         );
         let time = [found.modified.0, found.modified.1].map(i128::to_be_bytes);
-        add_hash(&mut self.times, found, &[time.as_flattened()]);
+        add_hash(
+            &mut self.times,
+            found,
+            &[time.as_flattened(), &[found.is_executable.into()]],
+        );
         // Two samples from one archive can have the same size, time and ctime.
         let stamp = [found.inode.to_be_bytes(), found.changed_at.to_be_bytes()];
         add_hash(&mut self.stamps, found, &[stamp.as_flattened()]);
@@ -151,23 +160,35 @@ impl Sum {
         self.size = self.size.saturating_add(found.size);
         if let Some(mut bytes) = self.bytes.take()
             && self.size <= READ_BYTES_MAX
-            && let Some(content) = found.read()?
         {
-            add_hash(&mut bytes, found, &[b"bytes", &content]);
+            match found.read()? {
+                Some(content) => add_hash(&mut bytes, found, &[b"bytes", &content]),
+                // No task of this user can read it either.
+                None => add_hash(&mut bytes, found, &[b"denied"]),
+            }
             self.bytes = Some(bytes);
         }
         Ok(())
     }
 }
 
+/// The `folder` of [`fingerprint::Fingerprint::Found`].
+pub(crate) fn output_folder(survey: &mut Survey<'_>, path: &str) -> Option<u64> {
+    let inode = survey.inode_above(path)?;
+    Some(hash_of(path.as_bytes(), &[&inode.to_be_bytes()]))
+}
+
 /// Adds the hash of some facts of an entry to a sum.
 fn add_hash(sum: &mut u64, entry: &Metadata<'_>, facts: &[&[u8]]) {
+    *sum = sum.wrapping_add(hash_of(entry.path, facts));
+}
+
+fn hash_of(path: &[u8], facts: &[&[u8]]) -> u64 {
     let mut hash = Sha256::default();
-    hash.update(entry.path);
+    hash.update(path);
     hash.update(b"\0");
     for fact in facts {
         hash.update(fact);
     }
-    let number = hash.finalize().first_chunk().copied().unwrap_or_default();
-    *sum = sum.wrapping_add(u64::from_be_bytes(number));
+    u64::from_be_bytes(hash.finalize().first_chunk().copied().unwrap_or_default())
 }

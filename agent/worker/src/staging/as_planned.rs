@@ -1,4 +1,4 @@
-//! Describes what an attempt reads on volumes, and compares that with the plan of its study.
+//! Describes what an attempt reads and writes on volumes, and compares that with its plan.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use safepath::Root;
 
 use super::{Transfer, TransferError, describe};
 use crate::availability::Owner;
-use crate::files::fingerprint::Sum;
+use crate::files::fingerprint::{Sum, output_folder};
 use crate::uploads::UploadCache;
 
 impl Transfer {
@@ -50,6 +50,33 @@ impl Transfer {
         Ok(read)
     }
 
+    /// See [`model::files::results::Results::output_folders`]. Blocks.
+    pub(crate) fn output_folders(
+        &self,
+        cache: Option<&Arc<UploadCache>>,
+    ) -> Result<Option<u64>, TransferError> {
+        let entry = self.entry(cache)?;
+        let mut all = Some(0_u64);
+        for output in self
+            .assignment
+            .spec
+            .staging
+            .iter()
+            .flat_map(|it| &it.outputs)
+        {
+            let Some(path) = self.row(&entry).output(output)?.path_on_volume() else {
+                continue;
+            };
+            let place = VolumePath::split(&path);
+            let volume = self.volume(place.volume, true)?;
+            let own = volume.survey(|it| output_folder(it, place.path.trim_end_matches('/')));
+            all = all
+                .zip(own.map_err(describe)?)
+                .map(|(all, own)| all.wrapping_add(own));
+        }
+        Ok(all)
+    }
+
     /// True for what an earlier step of its study writes. No plan has seen that.
     pub(super) fn is_written(&self, source: VolumePath<'_>) -> bool {
         let step = self.assignment.spec.attachments().lineage().step.as_ref();
@@ -74,6 +101,10 @@ impl Transfer {
 
 /// Describes one path of a volume.
 pub(super) fn examine(volume: &Root, source: VolumePath<'_>) -> Result<Sum, TransferError> {
-    let sum = volume.survey(|survey| Sum::of(survey, source.path.trim_end_matches('/')));
+    let path = source.path.trim_end_matches('/');
+    let sum = volume.survey(|survey| {
+        survey.folders_changed_at([path].into_iter());
+        Sum::of(survey, path)
+    });
     sum.flatten().map_err(describe)
 }

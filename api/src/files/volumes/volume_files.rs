@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::future::join_all;
-use model::files::fingerprint::Fingerprints;
+use model::files::fingerprint::{AskedPath, Fingerprints};
 use model::files::record::{Position, RecordQuery};
 use model::files::volume_view::VolumeLack;
 use model::nodes::{Node, NodeStatus};
@@ -179,7 +179,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Describes each of these paths.
-    pub(crate) async fn fingerprints(&self, paths: Vec<String>) -> Result<Fingerprints, Error> {
+    pub(crate) async fn fingerprints(&self, paths: Vec<AskedPath>) -> Result<Fingerprints, Error> {
         let files = self.caller.service.backend().files();
         let found = files.fingerprints(self.target.file.clone(), paths).await;
         found.map_err(|error| node_error(error, &self.target.node))

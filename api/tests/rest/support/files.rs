@@ -59,7 +59,7 @@ impl FileBackend for MockFiles {
     async fn fingerprints(
         &self,
         _: FileRef,
-        paths: Vec<String>,
+        paths: Vec<model::files::fingerprint::AskedPath>,
     ) -> Result<Fingerprints, BackendError> {
         Ok(Fingerprints {
             paths: vec![Fingerprint::Missing; paths.len()],

@@ -3,8 +3,17 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-pub use primitives::fingerprint::{Detail, digest, has_stamps};
+pub use primitives::fingerprint::{Detail, digest};
 use serde::{Deserialize, Serialize};
+
+/// A path on a volume that a head asks about.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AskedPath {
+    /// Within its volume.
+    pub path: String,
+    /// True if tasks write it. Its content is then not read.
+    pub is_output: bool,
+}
 
 /// The answer of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -28,6 +37,8 @@ pub enum Fingerprint {
         changed_at: i64,
         /// The same for the folders above it, or a later time.
         folders_changed_at: i64,
+        /// For an output: stands for its path, and for the inode of the folder that has it.
+        folder: Option<u64>,
         /// True for a folder that is not empty.
         has_entries: bool,
         /// A link in the folder that may lead out of it.

@@ -45,6 +45,9 @@ pub struct Results {
     /// What it has fetched from volumes, and then what it has watched there, if that is known.
     #[serde(default, with = "versioned::Since::<5>")]
     pub inputs: Option<super::fingerprint::InputsDigest>,
+    /// In a study: the sum of the `folder` in the fingerprint of each output on a volume.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub output_folders: Option<u64>,
 }
 
 impl Results {

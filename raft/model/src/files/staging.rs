@@ -305,6 +305,25 @@ impl Output {
         }
     }
 
+    /// The `VOLUME/PATH` that has all its files, if it goes to a volume. With wildcards, that is
+    /// the folder of the matches.
+    pub fn path_on_volume(&self) -> Option<String> {
+        let Ok(Location::Volume(found)) = self.location() else {
+            return None;
+        };
+        let name = if self.has_wildcard_name() {
+            ""
+        } else {
+            self.appended_name()
+        };
+        Some(alloc::format!("{}/{}{name}", found.volume, found.path))
+    }
+
+    /// True if each match gets its own name in the destination.
+    pub fn has_wildcard_name(&self) -> bool {
+        self.appended_name().contains(['*', '?', '['])
+    }
+
     /// The texts that decide where its files go, within the volume or on the server.
     pub fn destination_parts(&self) -> [&str; 3] {
         let path = self.location().map_or("", Location::path);

@@ -9,7 +9,7 @@
 use model::AttemptId;
 pub use model::files::FileEntry;
 use model::files::disk_usage::RemainingQuota;
-use model::files::fingerprint::Fingerprints;
+use model::files::fingerprint::{AskedPath, Fingerprints};
 use model::files::record::RecordQuery;
 use model::users::FileRoot;
 use model::users::UserName;
@@ -66,7 +66,7 @@ pub enum FileOperation {
     #[serde(with = "versioned::UnitVariantSince::<4>")]
     Probe,
     /// Describe these paths of a volume, in place of the path of the request.
-    Fingerprints(#[serde(with = "versioned::VariantSince::<5>")] Vec<String>),
+    Fingerprints(#[serde(with = "versioned::VariantSince::<5>")] Vec<AskedPath>),
 }
 
 impl FileOperation {

@@ -239,7 +239,10 @@ fn files(samples: &mut Samples) {
         FileOperation::Records(uploads::record_query()),
         FileOperation::Unpack,
         FileOperation::Probe,
-        FileOperation::Fingerprints(vec!["reads/a.fq".into()]),
+        FileOperation::Fingerprints(vec![model::files::fingerprint::AskedPath {
+            path: "reads/a.fq".into(),
+            is_output: true,
+        }]),
     ];
     samples.put_all(
         variants!(FileOperation: List, Read, Archive, Write, Remove, Records, Unpack, Probe,
@@ -297,6 +300,7 @@ fn file_responses(samples: &mut Samples) {
                     digest: [7; 16],
                     changed_at: 300,
                     folders_changed_at: 7,
+                    folder: Some(8),
                     has_entries: true,
                     outward_link: Some("b".into()),
                 },

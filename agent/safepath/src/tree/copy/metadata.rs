@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::fs::{Stat, fstat, fstatfs, readlinkat};
+use rustix::fs::{AtFlags, Stat, StatxFlags, fstat, fstatfs, readlinkat, statx};
 use rustix::io::Errno;
 
 use super::{MOUNT_CROSSING, Method, error_of};
@@ -26,11 +26,13 @@ use crate::walk::{WalkEntry, WalkEvent, walk};
 const FILE_SYSTEMS_WITHOUT_STAMPS: [u32; 5] =
     [0x6573_5546, 0xff53_4d42, 0xfe53_4d42, 0x4d44, 0x2011_bab0];
 
+const NFS: u32 = 0x6969;
+
 /// Looks at the paths of a volume as its user.
 pub struct Survey<'a> {
     root: &'a Root,
-    /// For each device so far, whether its ctimes and inodes tell each change of a file.
-    devices: BTreeMap<u64, bool>,
+    /// The type of the file system of each device so far.
+    devices: BTreeMap<u64, Option<u32>>,
 }
 
 /// A file, directory or link.
@@ -45,6 +47,8 @@ pub struct Metadata<'a> {
     pub modified: (i128, i128),
     /// When it was last written, renamed or otherwise changed, in nanoseconds. No user can set it.
     pub changed_at: i64,
+    /// True if its owner may run or enter it.
+    pub is_executable: bool,
     /// The number of its file system on this node.
     pub device: u64,
     /// Its number in that file system.
@@ -82,22 +86,34 @@ impl Survey<'_> {
 
     /// True if the root, and all that was visited, has [`Metadata::has_stamps`].
     pub fn has_stamps(&self) -> bool {
-        has_stamps(self.root.fd()) && self.devices.values().all(|has_stamps| *has_stamps)
+        let mut all = self
+            .devices
+            .values()
+            .copied()
+            .chain([file_system(self.root.fd())]);
+        all.all(has_stamps)
     }
 
     /// The newest change of the root, and of the folders above these paths. A folder cannot take
-    /// the place of another without such a change.
-    pub fn folders_changed_at(&self, paths: &[String]) -> i64 {
-        let above = paths
-            .iter()
-            .flat_map(|it| Path::new(it).ancestors().skip(1));
-        let changed_at = |folder: &Path| {
-            let folder = RelativePath::parse(folder.as_os_str().as_bytes()).ok()?;
-            let fd = open_with_error(self.root.fd(), folder, O_PATH_FLAGS, MOUNT_CROSSING).ok()?;
-            Some(change_time(&fstat(fd).ok()?))
-        };
-        let folders = BTreeSet::from_iter(above).into_iter();
-        folders.filter_map(changed_at).max().unwrap_or(0)
+    /// the place of another without such a change. Call it before [`Survey::visit`], since
+    /// it also renews what a client of NFS remembers of these folders.
+    pub fn folders_changed_at<'p>(&self, paths: impl Iterator<Item = &'p str>) -> i64 {
+        refresh_folders(self.root, paths.map(Path::new))
+    }
+
+    /// The inode of the folder that has a path, if that lasts.
+    pub fn inode_above(&mut self, path: &str) -> Option<u64> {
+        let folder = Path::new(path).parent().unwrap_or(Path::new(""));
+        let fd = open_folder(self.root, folder)?;
+        let stat = fstat(&fd).ok()?;
+        has_stamps(self.file_system(&stat, fd.as_fd())).then_some(stat.st_ino)
+    }
+
+    fn file_system(&mut self, stat: &Stat, fd: BorrowedFd<'_>) -> Option<u32> {
+        *self
+            .devices
+            .entry(stat.st_dev)
+            .or_insert_with(|| file_system(fd))
     }
 
     /// Calls `visitor` for a path, and for all that is below it.
@@ -142,16 +158,21 @@ impl Survey<'_> {
             let read = readlinkat(fd, "", Vec::new());
             target = read.map_err(error_of("read", entry.path))?.into_bytes();
         }
-        let device = entry.stat.st_dev;
+        let kind = self.file_system(&entry.stat, fd);
+        let stat = match kind {
+            Some(NFS) => current_stat(fd).map_err(error_of("examine", entry.path))?,
+            _ => entry.stat,
+        };
         Ok(Metadata {
-            changed_at: change_time(&entry.stat),
+            changed_at: change_time(&stat),
             path: entry.path,
             kind: entry.kind(),
-            size: size(&entry.stat),
-            modified: (entry.stat.st_mtime.into(), entry.stat.st_mtime_nsec.into()),
-            device,
-            inode: entry.stat.st_ino,
-            has_stamps: *self.devices.entry(device).or_insert_with(|| has_stamps(fd)),
+            size: size(&stat),
+            modified: (stat.st_mtime.into(), stat.st_mtime_nsec.into()),
+            is_executable: stat.st_mode & 0o100 != 0,
+            device: stat.st_dev,
+            inode: stat.st_ino,
+            has_stamps: has_stamps(kind),
             target,
             fd,
         })
@@ -179,9 +200,39 @@ impl Metadata<'_> {
     }
 }
 
-fn has_stamps(fd: BorrowedFd<'_>) -> bool {
-    let kind = fstatfs(fd).map(|found| u32::try_from(found.f_type));
-    matches!(kind, Ok(Ok(kind)) if !FILE_SYSTEMS_WITHOUT_STAMPS.contains(&kind))
+/// Makes a client of NFS notice the names that have changed above these paths, which may otherwise
+/// take a minute. Returns the newest change of those folders. Call it as the user.
+pub(super) fn refresh_folders<'p>(root: &Root, paths: impl Iterator<Item = &'p Path>) -> i64 {
+    let folders = BTreeSet::from_iter(paths.flat_map(|path| path.ancestors().skip(1)));
+    let changed_at = |folder| {
+        let stat = current_stat(open_folder(root, folder)?.as_fd());
+        Some(change_time(&stat.ok()?))
+    };
+    folders
+        .into_iter()
+        .filter_map(changed_at)
+        .max()
+        .unwrap_or(0)
+}
+
+fn open_folder(root: &Root, folder: &Path) -> Option<OwnedFd> {
+    let folder = RelativePath::parse(folder.as_os_str().as_bytes()).ok()?;
+    open_with_error(root.fd(), folder, O_PATH_FLAGS, MOUNT_CROSSING).ok()
+}
+
+/// Asks the file server, if there is one.
+fn current_stat(fd: BorrowedFd<'_>) -> Result<Stat, Errno> {
+    let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
+    statx(fd, "", flags, StatxFlags::BASIC_STATS)?;
+    fstat(fd)
+}
+
+fn file_system(fd: BorrowedFd<'_>) -> Option<u32> {
+    fstatfs(fd).ok()?.f_type.try_into().ok()
+}
+
+fn has_stamps(file_system: Option<u32>) -> bool {
+    file_system.is_some_and(|kind| !FILE_SYSTEMS_WITHOUT_STAMPS.contains(&kind))
 }
 
 fn change_time(stat: &Stat) -> i64 {

@@ -318,7 +318,7 @@ impl AttemptRunner {
         }
     }
 
-    async fn transfer_outputs(&self, outcome: Outcome) -> Option<Result<(), TransferError>> {
+    async fn transfer_outputs(&mut self, outcome: Outcome) -> Option<Result<(), TransferError>> {
         if self.assignment.spec.attachments().is_build {
             if outcome != Outcome::Succeeded {
                 return Some(Ok(()));
@@ -344,13 +344,22 @@ impl AttemptRunner {
                 let limit = limit.saturating_sub(started.elapsed());
                 let uploads = self.shared.options.uploads.clone();
                 let exit = self.run.exit_status();
+                let is_step = self.assignment.spec.attachments().lineage().step.is_some();
                 let copy = move |transfer: &Transfer| {
-                    transfer.copy_outputs(outcome, &exit, &secrets, uploads.as_ref())
+                    let copied =
+                        transfer.copy_outputs(outcome, &exit, &secrets, uploads.as_ref())?;
+                    if is_step && copied.result.is_ok() {
+                        return Ok((copied, transfer.output_folders(uploads.as_ref())?));
+                    }
+                    Ok((copied, None))
                 };
-                let copied = match self.transfer(limit, copy).await? {
+                let (copied, folders) = match self.transfer(limit, copy).await? {
                     Ok(copied) => copied,
                     Err(error) => return Some(Err(error)),
                 };
+                if folders.is_some() {
+                    self.exit.results.get_or_insert_default().output_folders = folders;
+                }
                 for note in copied.notes {
                     Box::pin(self.log_error(format!("goagent: {note}"))).await;
                 }

@@ -41,6 +41,7 @@ pub(in crate::commands::jobs) async fn run(
     let mut request = StudyRequest {
         steps: vec![step],
         accept: Vec::from_iter(options.accept.then(|| step_name.clone())),
+        accept_inputs: Vec::from_iter(options.accept_inputs.then(|| step_name.clone())),
         force: Vec::from_iter(options.force.then_some(step_name)),
         ..StudyRequest::default()
     };
