@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Subcommand;
-use model::format::ClusterVersions;
+use model::format::{ClusterVersions, MIXED_VERSION, UPGRADE_TOGETHER};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -116,6 +116,10 @@ pub async fn run(
 }
 
 async fn restart_refusal(dir: &DataDir, wait: Duration) -> Option<String> {
+    let version = UpgradeState::load(dir).cluster_version;
+    if version.is_some_and(|version| version < MIXED_VERSION) {
+        return Some(UPGRADE_TOGETHER.into());
+    }
     let deadline = Instant::now() + wait;
     loop {
         let awaited = UpgradeState::load(dir).awaited_heads;

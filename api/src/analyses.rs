@@ -16,7 +16,6 @@ use api_types::analyses::{
 use api_types::jobs::request::{BatchSubmitRequest, JobRequest};
 use axum::http::StatusCode;
 use model::command::{Command, RemoveTemplate};
-use model::files::repetition::PLANS_VERSION;
 use model::files::stored_image::owner_of;
 use model::files::upload::Digest;
 use model::jobs::image;
@@ -105,12 +104,6 @@ pub(crate) async fn put_analysis(
     }
     check_size(&analysis)?;
     let state = caller.service.linearizable_snapshot().await?.data;
-    if state.meta().version < PLANS_VERSION {
-        return Err(Error::conflict(
-            format!("analyses need cluster version {PLANS_VERSION}"),
-            "ask an administrator to complete the upgrade",
-        ));
-    }
     let projects = BTreeSet::from_iter(std::mem::take(&mut analysis.projects));
     if let Some(other) = projects.iter().find(|it| !caller.can_submit(&state, it)) {
         let hint = "share it with one of your own, which `goctl projects` lists";

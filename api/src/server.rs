@@ -16,6 +16,7 @@ use crate::admission::connections::ConnectionLimit;
 use crate::app::AppState;
 use crate::apps::gateway::{Gateway, dispatch};
 use crate::backend::Backend;
+use crate::cluster::upgrade::await_upgrade;
 use crate::denied_requests::log_unauthenticated;
 use crate::error::ServeError;
 use crate::job_server::{self, JobConnection};
@@ -57,6 +58,7 @@ pub async fn serve(
     let apps = Gateway::new(service.clone());
     let routes = wrap(api.clone())
         .layer(shared(from_fn_with_state(apps.clone(), dispatch)))
+        .layer(shared(from_fn_with_state(service.clone(), await_upgrade)))
         .layer(Extension(admission.pages.clone()))
         .into_make_service_with_connect_info::<SocketAddr>();
     let handle = Handle::new();

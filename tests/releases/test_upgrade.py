@@ -1,4 +1,7 @@
-"""A cluster of the release in FROM_BIN_DIR is upgraded node by node while its jobs run."""
+"""A cluster of the release in FROM_BIN_DIR is upgraded while its jobs run.
+
+That of the previous release is upgraded node by node, and any older one all at once.
+"""
 
 import contextlib
 import os
@@ -60,6 +63,42 @@ def fill(site, provider):
     return check, jobs_3, jobs_4
 
 
+def upgrade_node_by_node(site, check):
+    """Returns the jobs that it has started meanwhile."""
+    version, jobs = site.cluster_version(), []
+    # docker1 is the last, so the others can return to the old release.
+    steps = [
+        ("head2", PROGRAMS),
+        ("process1", PROGRAMS),
+        ("head1", PROGRAMS),
+        ("process1", OLD),
+        ("head1", OLD),
+        ("head3", PROGRAMS),
+        ("process2", PROGRAMS),
+        ("process1", PROGRAMS),
+        ("head1", PROGRAMS),
+        (workstation.NAME, PROGRAMS),
+        (scenario_4.NODE, PROGRAMS),
+    ]
+    for name, programs in steps:
+        chains = scenario_2.start_chains(site)
+        install(site, name, programs)
+        scenario_2.check_chains(site, chains)
+        jobs.append(scenario.start_long_job(site))
+        check()
+        assert site.cluster_version() == version
+    install(site, "docker1", PROGRAMS)
+    return jobs
+
+
+def upgrade_together(site, names):
+    for name in names:
+        site.stop(name)
+    site.programs = PROGRAMS
+    for name in names:
+        site.start(name, needs_quorum=name != names[0])
+
+
 def test_everything_is_as_before():
     with (
         Site.create(OLD) as site,
@@ -77,34 +116,11 @@ def test_everything_is_as_before():
         jobs = [scenario.start_long_job(site, *args) for args in ([], IMAGE, [*IMAGE, "--warm"])]
         version = site.cluster_version()
 
-        # docker1 is the last, so the others can return to the old release.
-        steps = [
-            ("head2", PROGRAMS),
-            ("process1", PROGRAMS),
-            ("head1", PROGRAMS),
-            ("process1", OLD),
-            ("head1", OLD),
-            ("head3", PROGRAMS),
-            ("process2", PROGRAMS),
-            ("process1", PROGRAMS),
-            ("head1", PROGRAMS),
-        ]
-        if jobs_3:
-            steps.append((workstation.NAME, PROGRAMS))
         if jobs_4:
-            steps.append((scenario_4.NODE, PROGRAMS))
-        for name, programs in steps:
-            # Only for the previous release is there a goctl that works with all these heads.
-            if not jobs_4:
-                install(site, name, programs)
-                continue
-            chains = scenario_2.start_chains(site)
-            install(site, name, programs)
-            scenario_2.check_chains(site, chains)
-            jobs.append(scenario.start_long_job(site))
-            check()
-            assert site.cluster_version() == version
-        install(site, "docker1", PROGRAMS)
+            jobs += upgrade_node_by_node(site, check)
+        else:
+            names = [*site.heads, "process1", "process2", "docker1"]
+            upgrade_together(site, names + [workstation.NAME] * bool(jobs_3))
         scenario.check_job_api(site, version)
         scenario.check_default_memory(site)
 

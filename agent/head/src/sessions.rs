@@ -486,7 +486,11 @@ fn refusal(info: &NodeInfo, cluster_version: Option<u8>) -> Option<String> {
     if let Some((field, message)) = info.invalid_field() {
         return Some(format!("{field}: {message}"));
     }
-    let reason = info.cluster_versions.incompatibility(cluster_version?)?;
+    let version = cluster_version?;
+    let Some(reason) = info.cluster_versions.incompatibility(version) else {
+        let is_raised = version >= model::format::MIXED_VERSION;
+        return (!is_raised).then(|| "the leader has not raised the cluster version yet".into());
+    };
     Some(format!(
         "{}: {reason}",
         Refusal::IncompatibleRelease.phrase()

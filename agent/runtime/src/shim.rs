@@ -18,7 +18,6 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -72,9 +71,6 @@ struct ShimsDir {
     syncs: crate::group_sync::GroupSync,
     /// The files of `goctl`, once they are installed.
     client: Mutex<Option<Vec<PathBuf>>>,
-    /// See [`shim::launch::Launch::usage_interval_ms`].
-    records_usage: AtomicBool,
-    has_slots: AtomicBool,
 }
 
 /// The shim of one attempt, which may not exist yet.
@@ -111,25 +107,12 @@ impl Shims {
                 waiting: Mutex::default(),
                 syncs: Default::default(),
                 client: Mutex::default(),
-                records_usage: AtomicBool::new(false),
-                has_slots: AtomicBool::new(false),
             })
         };
         let dir = open().map_err(|error| io_error(path, error))?;
         let shims = Shims(Arc::new(dir));
         shims.launched().extend(shims.list()?);
         Ok(shims)
-    }
-
-    /// Lets new shims write what the oldest release that may run in this cluster can read.
-    pub fn set_cluster_version(&self, version: u8) {
-        self.0.records_usage.store(version >= 3, Ordering::Relaxed);
-        self.0.has_slots.store(version >= 4, Ordering::Relaxed);
-    }
-
-    /// True if tasks may pass their shims, files and cgroups on.
-    pub(crate) fn has_slots(&self) -> bool {
-        self.0.has_slots.load(Ordering::Relaxed)
     }
 
     /// The absolute path of the directory.

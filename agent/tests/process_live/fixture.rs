@@ -48,7 +48,6 @@ impl Fixture {
             NODES.fetch_add(1, Ordering::Relaxed) * 1_000_000 + u64::from(std::process::id());
         let config = ProcessConfig::new(dir.path(), ClusterId([0x7e; 16]), NodeId(node));
         let runtime = ProcessRuntime::new(config.clone()).unwrap();
-        runtime.shims().unwrap().set_cluster_version(4);
         Fixture {
             runtime,
             config,

@@ -294,16 +294,6 @@ async fn restarted_agent_leaves_a_slot_to_its_last_task() {
 }
 
 #[tokio::test]
-async fn slots_wait_for_cluster_version_4() {
-    let fixture = Fixture::new();
-    fixture.runtime.shims().unwrap().set_cluster_version(3);
-    let dir = start_task(&fixture, 0, "exec sleep 600").await;
-    assert_eq!(slot_of(&fixture, &dir), None);
-    fixture.runtime.shims().unwrap().set_cluster_version(4);
-    assert_runs(&fixture.runtime, &dir).await;
-}
-
-#[tokio::test]
 async fn task_has_no_usage_before_its_start() {
     let fixture = Fixture::new();
     run(&fixture, 1, 128, &allocate(60)).await;

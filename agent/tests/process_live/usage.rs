@@ -2,7 +2,6 @@
 
 use model::jobs::attempt::Usage;
 use runtime::Runtime;
-use runtime::shim::ShimState;
 
 use crate::fixture::{Fixture, script};
 
@@ -11,17 +10,8 @@ const SHORT_LIVED_FILE: &str =
     "head -c 100M /dev/zero >/dev/shm/file; rm /dev/shm/file; head -c 200M /dev/zero >file";
 
 async fn usage_of(text: &str) -> Usage {
-    usage_at_version(3, text).await
-}
-
-async fn usage_at_version(version: u8, text: &str) -> Usage {
     // `/tmp` may be in memory.
     let fixture = Fixture::below("/var/lib");
-    fixture
-        .runtime
-        .shims()
-        .unwrap()
-        .set_cluster_version(version);
     let attempt_dir = fixture.start(&script(1, text)).await;
     assert_eq!(fixture.wait_exit(&attempt_dir).await.code, Some(0));
     let usage = fixture.runtime.usage(&attempt_dir).await.unwrap();
@@ -47,14 +37,8 @@ async fn later_page_cache_hides_no_peak_of_several_processes() {
 
 #[tokio::test]
 async fn later_page_cache_hides_no_short_lived_file_in_memory() {
-    // At version 2, the shim measures nothing.
-    for version in [3, 2] {
-        let usage = usage_at_version(version, SHORT_LIVED_FILE).await;
-        assert!(
-            usage.memory_peak.0 >= 95 << 20,
-            "peak at version {version}: {usage:?}"
-        );
-    }
+    let usage = usage_of(SHORT_LIVED_FILE).await;
+    assert!(usage.memory_peak.0 >= 95 << 20, "peak: {usage:?}");
 }
 
 #[tokio::test]
@@ -72,18 +56,4 @@ async fn written_bytes_count_before_they_reach_the_disk() {
         (20..25).contains(&(usage.io_written.0 >> 20)),
         "written: {usage:?}"
     );
-}
-
-/// Its `goagent` may be replaced by a release that cannot read it.
-#[tokio::test]
-async fn shim_records_no_usage_in_a_cluster_of_version_2() {
-    let fixture = Fixture::new();
-    let shims = fixture.runtime.shims().unwrap();
-    shims.set_cluster_version(2);
-    let attempt_dir = fixture.start(&script(1, "true")).await;
-    fixture.wait_exit(&attempt_dir).await;
-    let state = shims.shim(&attempt_dir).status().unwrap().unwrap().state;
-    let is_old = matches!(&state, ShimState::Exited(exit) if exit.usage == Default::default());
-    assert!(is_old, "needs version 3: {state:?}");
-    fixture.remove_and_verify(&attempt_dir).await;
 }

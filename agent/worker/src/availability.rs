@@ -29,8 +29,6 @@ use transport::message::CallRequest;
 pub(crate) use self::owner::Owner;
 use crate::calls::CallClient;
 
-/// The cluster version from which the heads accept observations.
-const REPORTS_VERSION: u8 = 3;
 /// How long an attempt waits for the heads before it is given back.
 const START_DELAY_MAX: Duration = Duration::from_secs(10);
 /// What was withheld stays so for this long, which bridges the pauses between someone's runs.
@@ -117,12 +115,7 @@ impl Watcher {
     /// Watches until dropped.
     pub(crate) async fn run(self: &Arc<Self>) {
         let reports = async {
-            // The sender is a field of this watcher.
-            let _ = self
-                .cluster_version
-                .subscribe()
-                .wait_for(|version| *version >= Some(REPORTS_VERSION))
-                .await;
+            self.wait_for_head().await;
             tokio::join!(self.report_withheld(), self.watch_volumes());
         };
         tokio::join!(
@@ -171,9 +164,10 @@ impl Watcher {
         dir: &AttemptDir,
     ) -> Result<Option<Registration>, String> {
         // A prefetched task takes over the memory of another, and the leader recalls it in time.
-        if assignment.chain().is_some() || !self.may_report().await {
+        if assignment.chain().is_some() {
             return Ok(self.register(assignment, dir));
         }
+        self.wait_for_head().await;
         if !assignment.gpus.is_empty() && self.config.gpu_busy.is_some() {
             self.refresh_gpus().await;
         }
@@ -206,12 +200,13 @@ impl Watcher {
         Err(reason)
     }
 
-    async fn may_report(&self) -> bool {
-        self.cluster_version
+    async fn wait_for_head(&self) {
+        // The sender is a field of this watcher.
+        let _ = self
+            .cluster_version
             .subscribe()
             .wait_for(Option::is_some)
-            .await
-            .is_ok_and(|version| *version >= Some(REPORTS_VERSION))
+            .await;
     }
 
     async fn report_withheld(&self) {

@@ -59,11 +59,6 @@ impl CallClient {
         let deadline = Instant::now() + CALL_TIMEOUT;
         let mut result = Err(CallError::unavailable("the node is connected to no head"));
         while Instant::now() < deadline {
-            if self.sessions.has_head_of_version_1() {
-                return Err(CallError::Refused(
-                    "the upgrade of the heads is not complete".into(),
-                ));
-            }
             let mut heads = self.sessions.head_addrs();
             let first = usize::try_from(affinity).unwrap_or(0) % heads.len().max(1);
             heads.rotate_left(first);
@@ -81,10 +76,7 @@ impl CallClient {
     /// Waits until all ranks of the attempt's gang are ready to start.
     pub(crate) async fn wait_for_gang(&self, attempt: AttemptRef) {
         let request = CallRequest::Barrier(attempt);
-        while !self.sessions.has_head_of_version_1() {
-            if self.call_all_heads(&request).await.is_some() {
-                return;
-            }
+        while self.call_all_heads(&request).await.is_none() {
             sleep(RETRY_INTERVAL).await;
         }
     }

@@ -114,7 +114,7 @@ impl HeadClient {
                         );
                     } else if reason != last_error && refusal == Some(Refusal::IncompatibleRelease)
                     {
-                        tracing::error!(head = %node, reason, "the head refuses this node");
+                        tracing::error!(head = %node, reason, "incompatible releases");
                     } else if reason != last_error && is_unreachable {
                         let hint = "if no head is at its address any more: goagent reconnect";
                         tracing::warn!(head = %node, addr, reason, hint, "cannot reach a head");

@@ -449,18 +449,13 @@ impl Runner {
     pub(crate) fn set_cluster_version(&self, version: u8) {
         let before = self.shared.cluster_version.swap(version, Ordering::Relaxed);
         let storage = &self.shared.options.storage;
-        if before < 3 && version >= 3 && !storage.is_shared() {
+        if before == 0 && !storage.is_shared() {
             // Now, so that the first submission can warn of copies.
             let shared = self.shared.clone();
             tokio::spawn(async move { shared.probe_overlays().await });
         }
-        storage.arrays.set_cluster_version(version);
-        storage.layers.set_cluster_version(version);
         if let Some(watcher) = &self.shared.options.watcher {
             watcher.cluster_version.send_replace(Some(version));
-        }
-        if let Some(shims) = self.shared.runtime.shims() {
-            shims.set_cluster_version(version);
         }
     }
 
@@ -519,11 +514,10 @@ impl Runner {
         while version() == 0 && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(FIRST_SESSION_TIMEOUT / 50).await;
         }
-        let jobs = match version() {
-            0 => return None,
-            1 | 2 => BTreeSet::new(),
-            3.. => calls.needed_results().await?,
-        };
+        if version() == 0 {
+            return None;
+        }
+        let jobs = calls.needed_results().await?;
         Some(NeededResults::new(asked_at, jobs))
     }
 

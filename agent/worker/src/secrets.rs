@@ -64,11 +64,6 @@ impl SecretsClient {
         HeadGuard { client, head }
     }
 
-    /// True if a connected head runs a release without calls.
-    pub(crate) fn has_head_of_version_1(&self) -> bool {
-        self.heads.borrow().values().any(|head| head.version() < 2)
-    }
-
     /// The connected heads with their addresses.
     pub(crate) fn head_addrs(&self) -> Vec<(NodeId, SocketAddr)> {
         let heads = self.heads.borrow();

@@ -91,8 +91,6 @@ pub(crate) struct InputStorage<'a> {
     pub(crate) storage: &'a AttemptDirs,
     /// Set if the attempt can have input layers.
     pub(crate) layer_owner: Option<&'a AttemptMeta>,
-    /// True from cluster version 4 on: heads list results, and layers can have others below them.
-    pub(crate) shares_copies: bool,
     /// True if results on a volume can be mounted in the working directory.
     pub(crate) can_mount: bool,
 }
@@ -235,7 +233,7 @@ impl Transfer {
     ) -> Result<(), PathError> {
         if let Some(meta) = node.layer_owner {
             let dir = &self.attempt_dir.dir;
-            return uploads.unpack_once(node.storage, dir, meta, node.shares_copies, options);
+            return uploads.unpack_once(node.storage, dir, meta, options);
         }
         let work = Root::open(&self.attempt_dir.work(), self.ids.clone())?;
         uploads.unpack(&work, true, options)?;

@@ -41,7 +41,7 @@ impl Life {
                 suspensions: Vec::new(),
             },
         };
-        // A gang has only the sum, as has any job from a head of release 0.2.0.
+        // A gang has only the sum.
         if let Some(seconds) = job
             .suspended_seconds
             .filter(|_| life.suspensions.is_empty())

@@ -17,8 +17,6 @@ use crate::error::{ErrorKind, ReadError};
 use crate::node::Nodes;
 use crate::store::{Bucket, CachedStore, Place, Stores};
 
-/// The cluster version from which copies have attributes, digests of files and a known damage.
-const REPAIR_VERSION: u8 = 4;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a read waits until the damage that it has found is recorded.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -60,11 +58,6 @@ impl Results {
             comparisons: Arc::default(),
             bucket: stores.bucket.map(with_cache),
         }
-    }
-
-    /// True once the cluster has the version in which nodes and copies describe files in full.
-    pub fn has_attributes(&self) -> bool {
-        self.log.state().meta().version >= REPAIR_VERSION
     }
 
     pub(crate) fn bucket(&self) -> Result<&Bucket, ReadError> {
@@ -120,7 +113,7 @@ impl Results {
             .state()
             .kept_job(job)
             .is_some_and(|kept| kept.damage.is_some());
-        if error.is_damage() && !is_known && self.has_attributes() {
+        if error.is_damage() && !is_known {
             tracing::warn!(%job, %error, "a kept copy is damaged");
             let step = RepairStep::Damaged(place.copy, error.message.clone());
             // The next read or check reports it again.

@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use model::files::kept::index::Omission;
-use model::files::record::{Details, Extent, Record, RecordKind, RecordQuery, SCRIPT_PATH};
+use model::files::record::{Details, Record, RecordKind, RecordQuery, SCRIPT_PATH};
 use model::users::{FileRoot, UserName};
 use model::{AttemptId, NodeId};
 use tokio::time::{Instant, sleep, timeout};
@@ -70,23 +70,13 @@ pub enum Received {
 }
 
 impl NodeItems {
-    /// Sends a request, with as much of the query as nodes know at this cluster version.
+    /// Sends a request.
     pub(crate) async fn open(
         nodes: &dyn Nodes,
-        version: u8,
         file: FileRef,
         mut query: RecordQuery,
     ) -> Result<NodeItems, ReadError> {
-        query.with_details = version >= 3;
-        if !query.with_details && (query.only_written || query.extent != Extent::Content) {
-            return Err(ErrorKind::Refused.because("this needs cluster version 3"));
-        }
-        if version < 4 {
-            query.with_attributes = false;
-            query.names_inputs = false;
-            query.follows_links = false;
-            query.kept.clear();
-        }
+        query.with_details = true;
         let deadline = Instant::now() + NODE_TIMEOUT;
         let frames = loop {
             match within(NODE_TIMEOUT, nodes.records(file.clone(), query.clone())).await {

@@ -48,10 +48,10 @@ pub(crate) fn names(state: &State) -> BTreeSet<&str> {
 }
 
 /// What is stored of an app. It omits the built-in script, so that later releases can correct that.
-pub(super) fn definition(state: &State, name: &str, app: &AppRequest) -> String {
+pub(super) fn definition(name: &str, app: &AppRequest) -> String {
     let mut definition = serde_json::json!(app);
     let is_built_in = |script| built_in(name).is_some_and(|app| app.script == script);
-    if state.meta().version >= 3 && app.request.script.as_deref().is_some_and(is_built_in) {
+    if app.request.script.as_deref().is_some_and(is_built_in) {
         definition["request"]["script"] = BUILT_IN_SCRIPT.into();
     }
     definition.to_string()

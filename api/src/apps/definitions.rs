@@ -64,7 +64,7 @@ pub(crate) async fn put_app(
         ));
     }
     let state = caller.service.state();
-    let definition = catalog::definition(&state, &name, &app);
+    let definition = catalog::definition(&name, &app);
     if definition.len() > TEMPLATE_BYTES_MAX {
         return Err(Error::too_large(
             "the app",

@@ -55,9 +55,6 @@ pub(crate) async fn show_health(caller: Caller) -> Result<Json<Health>, Error> {
 
 /// The unsafe settings that the cluster can change, and that no administrator has confirmed.
 fn advice(state: &State) -> Vec<Finding> {
-    if state.meta().version < 3 {
-        return Vec::new();
-    }
     let confirmed = &state.policy().safety.confirmed;
     let settings = UNSAFE_SETTINGS
         .iter()
@@ -155,7 +152,7 @@ fn missing_features(state: &State) -> Vec<Finding> {
              --app-domain DOMAIN",
         ),
     ];
-    to_advice(all.into_iter().filter(|_| state.meta().version >= 3))
+    to_advice(all.into_iter())
 }
 
 /// Says what users cannot do because no node has a volume of the build jobs or of an app.

@@ -2,6 +2,7 @@
 
 use api_types::cluster::upgrade::{NodeVersion, UpgradeStatus};
 use api_types::nodes::NodeStatus;
+use model::format::{MIXED_VERSION, UPGRADE_TOGETHER};
 use model::nodes::{Node, NodeRole};
 use model::users::{Role, Scope};
 use model::{NodeId, State};
@@ -118,6 +119,23 @@ fn restart_risk(state: &State, node: NodeId, voters: &[(NodeId, bool)]) -> Optio
             missing.join(", ")
         )
     })
+}
+
+/// Middleware in front of all routes. No request works with a version before [`MIXED_VERSION`].
+pub(crate) async fn await_upgrade(
+    axum::extract::State(service): axum::extract::State<crate::service::Service>,
+    request: axum::extract::Request,
+    next: axum::middleware::Next,
+) -> axum::response::Response {
+    let is_old =
+        |state: &model::State| state.is_initialized() && state.meta().version < MIXED_VERSION;
+    if !is_old(&service.state()) {
+        return next.run(request).await;
+    }
+    let detail = "the leader has not raised the cluster version yet";
+    let hint = format!("retry; {UPGRADE_TOGETHER}");
+    let error = Error::new(crate::service::error::Code::NoLeader, detail, hint);
+    axum::response::IntoResponse::into_response(error)
 }
 
 fn next_step(nodes: &[NodeVersion], cluster_version: u8) -> String {

@@ -12,7 +12,7 @@ use corrections::plan::{Kind, Order, Refusal, StudyFiles};
 use corrections::{Changes, Sheet, Study, StudyJob, patched};
 use futures_util::future::join_all;
 use model::files::lineage::{ResultInput, ResultTasks};
-use model::files::repetition::{PLANNED_TASKS_MAX, PLANS_VERSION};
+use model::files::repetition::PLANNED_TASKS_MAX;
 use model::jobs::index_set::IndexSet;
 use model::jobs::study::STUDIES_VERSION;
 use model::limits::PATH_BYTES_MAX;
@@ -161,11 +161,6 @@ impl<'a> Planning<'a> {
             Error::forbidden(
                 format!("only {} can correct job {id}", record.owner()),
                 "submit a copy of it",
-            )
-        } else if state.meta().version < PLANS_VERSION {
-            Error::conflict(
-                format!("plans need cluster version {PLANS_VERSION}"),
-                "ask an administrator to complete the upgrade",
             )
         } else if state.has_forgotten_repairs(id) {
             Error::conflict(

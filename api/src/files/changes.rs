@@ -15,7 +15,6 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use model::command::{ChangeResults, ResultsChange};
 use model::files::disk_usage::RemainingQuota;
-use model::files::repetition::PLANS_VERSION;
 use model::jobs::study::STUDIES_VERSION;
 use model::projects::quota::QuotaSubject;
 use model::{Command, JobRef};
@@ -23,7 +22,6 @@ use results::keep::Consent;
 use tokio::time::{Instant, timeout};
 
 use super::{Access, FileTarget, node_error};
-use crate::admission::requests::content_length;
 use crate::backend::BackendError;
 use crate::backend::files::FileError;
 use crate::denied_requests::AlreadyAudited;
@@ -32,6 +30,7 @@ use crate::front_end::extract::{JobIdPath, Query};
 use crate::history::audit::{ABORTED, PendingEvent};
 use crate::history::audit_buffer::Outcome;
 use crate::limits::{BODY_CHUNK_TIMEOUT, UPLOAD_BYTES_MAX, UPLOAD_RATE_MIN};
+use crate::admission::requests::content_length;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
@@ -109,7 +108,6 @@ impl Caller {
         if target.is_finished
             && target.file.path.starts_with("work")
             && (names_task || !is_known || state.heirs_of(job).next().is_some())
-            && state.meta().version >= 3
         {
             let change = ChangeResults {
                 user: self.name().clone(),
@@ -146,17 +144,8 @@ impl Caller {
                 .await
                 .map_err(|refusal| super::kept::refused(refusal, &target.file))?;
         }
-        let state = self.service.state();
-        if state
-            .relatives_of(id.job)
-            .is_some_and(|own| !own.consumers.is_empty())
-            || state.heirs_of(id.job).next().is_some()
-            // A later job may take or inherit what is left of it.
-            || state.meta().version >= PLANS_VERSION
-        {
-            self.record_edit(&target).await?;
-        }
-        drop(state);
+        // A job may take or inherit what is left of it, now or later.
+        self.record_edit(&target).await?;
         let result = self.service.backend().files().remove(target.file).await;
         result.map_err(|error| node_error(error, &target.node))?;
         drop(target.permits);

@@ -43,11 +43,6 @@ pub(super) async fn list(
             missing: Vec::new(),
         })
     };
-    if asks_node_first(caller, target)
-        && let Ok(list) = of_node().await
-    {
-        return Ok(list);
-    }
     let results = &caller.service.results;
     match Box::pin(results.list(
         &target.file,
@@ -76,11 +71,6 @@ pub(super) async fn archive(
             .files()
             .archive(target.file.clone(), kind)
     };
-    if asks_node_first(caller, target)
-        && let Ok(content) = of_node().await
-    {
-        return Ok((content, None));
-    }
     let archive = match Box::pin(caller.service.results.archive(&target.file, kind)).await? {
         Answer::Found(archive) => archive,
         Answer::AskNode(known) => {
@@ -144,18 +134,6 @@ pub(super) fn clearer(error: BackendError, known: Option<ReadError>) -> BackendE
         _ if is_gone || is_missing && is_unread => known.into(),
         _ => error,
     }
-}
-
-/// Until the upgrade to version 4 is complete, only a node's own lists and archives have the
-/// attributes of directories.
-fn asks_node_first(caller: &Caller, target: &FileTarget) -> bool {
-    let state = caller.service.state();
-    let kept = state.kept_job(target.file.attempt.task.job);
-    !target.is_for_guest
-        && !caller.service.results.has_attributes()
-        && kept.is_some_and(|kept| {
-            !kept.may_be_trimmed() && !results::paths::covers(kept, &target.file.path)
-        })
 }
 
 fn audience(target: &FileTarget) -> Audience {

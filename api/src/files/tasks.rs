@@ -24,7 +24,7 @@ use results::read::{Audience, Reader, Request};
 use results::{Item, Kind, ReadError};
 
 use self::checksums::Checksums;
-use self::records::{Output, failure, require_version};
+use self::records::{Output, failure};
 use self::sweep::Sweep;
 use self::task_reader::{Sink, TaskReader, estimated_bytes};
 use super::source::NOT_KEPT_REVISION;
@@ -207,7 +207,7 @@ impl<'a> Listing<'a> {
         attempts: &[Option<AttemptInfo>],
     ) {
         let is_wanted = self.query.last_line == Some(true) && !sweep.record().shows_only_status;
-        if !is_wanted || require_version(self.caller).is_err() {
+        if !is_wanted {
             return;
         }
         let query = RecordQuery {
@@ -268,8 +268,7 @@ pub(crate) async fn read_task_files(
         .await?
         .advance()
         .await?;
-    require_version(&caller)?;
-    let checksums = Checksums::new(&caller, query.checksums_after)?;
+    let checksums = Checksums::new(query.checksums_after);
     let reader = caller.clone();
     Ok(Output::respond(&caller, Some(id.job), permits, |output| {
         Box::pin(send_tasks(

@@ -51,12 +51,6 @@ struct Archive {
 
 /// The archive, without its end if a node fails or no longer has the files.
 pub(super) async fn body(caller: &Caller, request: Request) -> Result<Body, Error> {
-    if caller.service.state().meta().version < 3 {
-        return Err(Error::conflict(
-            "this archive needs cluster version 3",
-            "use goctl files get",
-        ));
-    }
     let permits = (
         caller.stream_permit()?,
         caller.permit(&caller.service.admission.task_reads)?,

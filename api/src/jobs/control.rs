@@ -187,9 +187,7 @@ impl Caller {
     ) -> Result<UpdateResponse, Error> {
         let tasks = request.tasks.as_deref().map(str::parse).transpose();
         let caller = match self.credential {
-            Credential::Attempt(own) if self.service.state().meta().version >= 3 => {
-                Some(own.attempt.task)
-            }
+            Credential::Attempt(own) => Some(own.attempt.task),
             _ => None,
         };
         let command = Command::ControlJobs(ControlJobs {

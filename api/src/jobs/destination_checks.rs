@@ -326,7 +326,7 @@ impl Checks<'_> {
     fn locate(&self, spec: &JobSpec, place: VolumePath<'_>) -> Option<FileRef> {
         let Checks { state, owner, .. } = *self;
         let is_writable = state.volume(place.volume)?.writable;
-        if state.meta().version < 4 || self.caller.confined_job().is_some() || !is_writable {
+        if self.caller.confined_job().is_some() || !is_writable {
             return None;
         }
         let project = if spec.project.is_empty() {

@@ -56,7 +56,7 @@ pub(crate) async fn compare(
             .extend((pinned != Some(current)).then(|| "heads".into()));
         return Ok(image);
     }
-    if image.ids.is_empty() || snapshot.data.meta().version < 3 {
+    if image.ids.is_empty() {
         return Ok(image);
     }
     let (names, backend) = (std::slice::from_ref(reference), caller.service.backend());

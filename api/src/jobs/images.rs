@@ -39,10 +39,7 @@ pub(crate) async fn list_images(caller: Caller) -> Result<Json<NodeImageList>, E
     for node in state.nodes() {
         if node.info.capacity.is_some() && node.info.runtime == RuntimeKind::Docker {
             list.nodes += 1;
-            if node.status == NodeStatus::Ready
-                && node.info.cluster_versions.newest >= 2
-                && asked.len() < NODES_MAX
-            {
+            if node.status == NodeStatus::Ready && asked.len() < NODES_MAX {
                 asked.push(images_of(&caller, node.id));
             }
         }

@@ -8,7 +8,6 @@ use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
 use model::files::image_pin::ImagePin;
 use model::files::lineage::{Lineage, RESULT_INPUTS_MAX, ResultInput, ResultTasks};
-use model::files::repetition::PLANS_VERSION;
 use model::files::upload::Digest;
 use model::jobs::confinement::refusal;
 use model::jobs::image::normalize;
@@ -38,9 +37,7 @@ impl Caller {
         spec: &mut JobSpec,
         query: SubmitQuery,
     ) -> Result<Option<String>, Error> {
-        if query == SubmitQuery::default()
-            || self.service.state().meta().version < 3 && query.exact != Some(true)
-        {
+        if query == SubmitQuery::default() {
             return Ok(None);
         }
         let format = query.sheet_format.as_deref().map(parse_format);
@@ -96,9 +93,6 @@ impl Caller {
                 "needs `rerun_of`",
                 "name the earlier job",
             ));
-        }
-        if self.service.state().meta().version < PLANS_VERSION {
-            (own.folder, own.script_digest, own.sheet_format) = (None, None, None);
         }
         if own != *Lineage::NONE {
             Arc::make_mut(spec.attachments.get_or_insert_default()).lineage = Some(own.into());

@@ -111,7 +111,7 @@ pub(crate) async fn pause_schedule(
     PathName(name): PathName,
     Query(query): Query<ScheduleOwnerQuery>,
 ) -> Result<Json<api::Schedule>, Error> {
-    let owner = owner_to_stop(&caller, query)?;
+    let owner = owner(&caller, query)?;
     Ok(Json(
         apply(&caller, &owner, &name, ScheduleChange::Pause).await?,
     ))
@@ -154,7 +154,7 @@ pub(crate) async fn remove_schedule(
     PathName(name): PathName,
     Query(query): Query<ScheduleOwnerQuery>,
 ) -> Result<StatusCode, Error> {
-    let owner = owner_to_stop(&caller, query)?;
+    let owner = owner(&caller, query)?;
     let template = api::own_template(&name);
     caller
         .apply(command(&owner, &name, ScheduleChange::Remove { template }))
@@ -167,16 +167,6 @@ fn owner(caller: &Caller, query: ScheduleOwnerQuery) -> Result<UserName, Error> 
     let owner = query.user.map_or_else(|| caller.name().clone(), UserName);
     if owner != *caller.name() {
         caller.require(Scope::Admin, Role::Admin)?;
-    }
-    Ok(owner)
-}
-
-/// Like [`owner`], for a command. Heads of cluster version 2 would reject that of another user.
-fn owner_to_stop(caller: &Caller, query: ScheduleOwnerQuery) -> Result<UserName, Error> {
-    let owner = owner(caller, query)?;
-    if owner != *caller.name() && caller.service.state().meta().version < 3 {
-        let hint = "complete the upgrade, or disable the account";
-        return Err(Error::invalid("user", "needs cluster version 3", hint));
     }
     Ok(owner)
 }

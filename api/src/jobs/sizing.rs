@@ -2,10 +2,10 @@
 
 use api_types::jobs::request::{DEFAULT_MEMORY_BYTES, JobRequest};
 use api_types::jobs::sizing as api;
+use model::Bytes;
 use model::jobs::sizing::{AutoMemory, Sizing};
 use model::jobs::spec::JobSpec;
 use model::projects::Queue;
-use model::{Bytes, State};
 
 /// What a request leaves to its queue, before other defaults are filled in.
 #[derive(Clone, Copy)]
@@ -13,16 +13,14 @@ pub(super) struct Omitted {
     memory: bool,
     time: bool,
     may_run_twice: bool,
-    cluster_version: u8,
 }
 
 impl Omitted {
-    pub(super) fn by(request: &JobRequest, state: &State) -> Omitted {
+    pub(super) fn by(request: &JobRequest) -> Omitted {
         Omitted {
             memory: request.memory_bytes.is_none(),
             time: request.time_limit_seconds.is_none(),
             may_run_twice: request.requeue != Some(false),
-            cluster_version: state.meta().version,
         }
     }
 
@@ -32,30 +30,22 @@ impl Omitted {
             queue.auto_memory && self.may_run_twice && spec.needs_fixed_memory().is_none();
         if self.memory && (by_default || spec.auto_memory().is_some()) {
             let sizing = spec.sizing.get_or_insert_default();
-            sizing.is_memory_default = sizing.memory.is_none() && self.cluster_version >= 3;
+            sizing.is_memory_default = sizing.memory.is_none();
             sizing.memory = Some(auto_memory(spec.resources.memory, false));
         }
         if !self.may_run_twice {
-            self.forbid_reruns(spec);
+            let memory = spec
+                .sizing
+                .as_mut()
+                .and_then(|sizing| sizing.memory.as_mut());
+            if let Some(auto) = memory {
+                auto.no_rerun = true;
+            }
+            spec.sizing.take_if(|sizing| **sizing == Sizing::default());
         }
         if self.time && queue.auto_time {
             spec.sizing.get_or_insert_default().estimates_time = true;
         }
-    }
-
-    /// Heads of earlier versions would run a task again, so with them the memory stays fixed.
-    fn forbid_reruns(self, spec: &mut JobSpec) {
-        let Some(sizing) = &mut spec.sizing else {
-            return;
-        };
-        sizing.memory = sizing
-            .memory
-            .filter(|_| self.cluster_version >= 3)
-            .map(|auto| AutoMemory {
-                no_rerun: true,
-                ..auto
-            });
-        spec.sizing.take_if(|sizing| **sizing == Sizing::default());
     }
 }
 

@@ -134,11 +134,8 @@ pub(crate) async fn submit_batch(
             .take()
             .filter(|_| state.meta().version >= STUDIES_VERSION);
         let (key, mut specs) = prepare(submitter.name(), key, batch, &state, now)?;
-        let mut warning = None;
-        if state.meta().version >= model::files::repetition::PLANS_VERSION {
-            let has_room = |specs: &[JobSpec]| check_sizes(specs, no_prefix).is_ok();
-            warning = super::script_digests::record(&mut specs, files, file, has_room)?;
-        }
+        let has_room = |specs: &[JobSpec]| check_sizes(specs, no_prefix).is_ok();
+        let warning = super::script_digests::record(&mut specs, files, file, has_room)?;
         Ok::<_, Error>((key, specs, warning))
     };
     let (key, specs, warning) = blocking::run_if(large, convert).await??;
@@ -432,7 +429,7 @@ impl Service {
     pub(crate) fn encrypt_env(&self, owner: &UserName, spec: &mut JobSpec) -> Result<(), Error> {
         let is_copied =
             spec.compat == Some(model::jobs::spec::Compat::Slurm) && !spec.env.is_empty();
-        if is_copied && self.state().meta().version >= 2 {
+        if is_copied {
             let encoded = model::format::encode(&std::mem::take(&mut spec.env));
             let encrypted = self
                 .backend()
@@ -573,7 +570,7 @@ fn to_spec(
             }]);
         }
     }
-    let omitted = super::sizing::Omitted::by(&request, state);
+    let omitted = super::sizing::Omitted::by(&request);
     if request.memory_bytes.is_none() {
         request.memory_bytes = queue.and_then(|queue| default_memory(queue, &request));
     }

@@ -90,22 +90,6 @@ impl Caller {
         }
     }
 
-    /// The field of a command that heads of cluster version 1 can read, but do not allow.
-    fn beyond_version_1(&self, command: &Command) -> Option<&'static str> {
-        match command {
-            Command::SubmitJobs(submit) => submit
-                .specs
-                .iter()
-                .find_map(|spec| spec.field_beyond_version_1()),
-            Command::ImportJobs(import) => import
-                .jobs
-                .iter()
-                .find_map(|job| job.spec.field_beyond_version_1()),
-            Command::RemoveSshKey(remove) => (remove.user != *self.name()).then_some("name"),
-            _ => None,
-        }
-    }
-
     /// Fails without the scope `read`.
     pub(crate) fn require_reading(&self) -> Result<(), Error> {
         self.read().map(drop)
@@ -120,19 +104,6 @@ impl Caller {
     /// Proposes a command, whose permissions are checked when it is applied. A rejection by the
     /// state machine is returned as a reply, not as an error, unless it forbids a job something.
     pub(crate) async fn propose(&self, command: Command) -> Result<CommitResult, Error> {
-        // Older heads would reject it with another text, which the audit log stores.
-        let version = self.service.state().meta().version;
-        if let Some(field) = (version < 2)
-            .then(|| self.beyond_version_1(&command))
-            .flatten()
-        {
-            let hint = "ask an administrator to complete the upgrade";
-            return Err(Error::invalid(
-                field,
-                "this value needs cluster version 2",
-                hint,
-            ));
-        }
         let limits = &self.service.admission;
         let _permit = limits.bulk_command(self.name(), &command).await?;
         let user = &self.name().0;

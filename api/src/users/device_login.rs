@@ -12,7 +12,7 @@ use api_types::users::sign_on::{DeviceLogin, DeviceLoginRequest};
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::users::{Token, TokenId, USED_CODE_TTL};
-use model::{Millis, State as ClusterState, Timestamp};
+use model::{Millis, Timestamp};
 
 use crate::credentials::{digest, token_id_for};
 use crate::front_end::extract::Json;
@@ -56,7 +56,7 @@ pub(crate) async fn log_in_device(
         ));
     }
     let state = service.state();
-    let codes = codes_of(&request.secret, &state, service.now());
+    let codes = codes_of(&request.secret, service.now());
     let marker = codes.iter().find_map(|code| {
         let marker = state.token(&token_id_for(code))?;
         (marker.hash == digest(code)).then_some(marker)
@@ -103,7 +103,7 @@ pub(crate) async fn confirm_device(
         id: token_id_for(&code),
         // A code is too short to pass as the secret of a bearer token.
         hash: digest(&code),
-        is_device_code: caller.service.state().meta().version >= 3,
+        is_device_code: true,
         ..caller.new_marker(&format!("{LABEL}{}", caller.token_id()))
     };
     caller.store_login_token(marker).await.map_err(|error| {
@@ -120,15 +120,10 @@ pub(crate) async fn confirm_device(
 
 /// The current code of a secret, the previous one, and the next, which a head with a fast clock may
 /// have shown.
-fn codes_of(secret: &str, state: &ClusterState, now: Timestamp) -> [String; 3] {
+fn codes_of(secret: &str, now: Timestamp) -> [String; 3] {
     let interval = now.0 / CODE_INTERVAL.0;
     [interval, interval.saturating_sub(1), interval + 1].map(|interval| {
-        // Heads of release 0.2.0 must compute the same code.
-        let text = if state.meta().version < 3 {
-            secret.to_owned()
-        } else {
-            format!("{interval} {secret}")
-        };
+        let text = format!("{interval} {secret}");
         complete(&short_digest(&text, DIGEST_CHARS))
     })
 }

@@ -77,19 +77,6 @@ pub(crate) async fn put_identity_provider(
     // Reports an inconsistent configuration now, not at the next login.
     let opened = match settings {
         ProviderConfig::Oidc(settings) => {
-            // Heads of earlier releases reject settings with these keys, whatever their values.
-            let keys = ["verify_accounts", "trust_email", "other_login_suffixes"];
-            if state.meta().version < 3
-                && let Some(key) = keys
-                    .into_iter()
-                    .find(|key| request.settings.get(*key).is_some())
-            {
-                return Err(Error::invalid(
-                    "settings",
-                    format!("`{key}` needs cluster version 3"),
-                    "finish the upgrade of all nodes",
-                ));
-            }
             check_sign_on(&state, &name, &settings)?;
             Oidc::open(*settings, secret).map(drop)
         }
@@ -126,7 +113,6 @@ fn verify_accounts_by_default(state: &State, name: &str, settings: &mut serde_js
     let stored = stored.and_then(identity_clients::oidc_settings);
     let verifies = stored.is_none_or(|old| old.directory.is_none() || old.verify_accounts);
     if verifies
-        && state.meta().version >= 3
         && settings["directory"].is_string()
         && let Some(settings) = settings.as_object_mut()
     {

@@ -157,7 +157,6 @@ pub(crate) async fn rebind_user(
     let settings = oidc_settings(record);
     let issuer = settings
         .as_ref()
-        .filter(|_| state.meta().version >= 3)
         .map(|settings| settings.issuer.to_string());
     let provider = settings
         .and_then(|settings| settings.directory)
@@ -279,15 +278,10 @@ impl Service {
     }
 
     /// Creates or updates the account of a person who has signed on.
-    async fn store_sign_on(&self, mut sync: SyncUser) -> Result<User, Error> {
-        // Before cluster version 3, only this check applies. Afterwards `apply` repeats it.
-        let state = self.state();
-        state
-            .check_sign_on(&sync)
-            .map_err(|rejection| refusal(rejection.into()))?;
-        if state.meta().version < 3 {
-            sync.proof = SignOnProof::None;
-        }
+    async fn store_sign_on(&self, sync: SyncUser) -> Result<User, Error> {
+        // `apply` repeats this check. A sign-on that fails here leaves no entry in the log.
+        let checked = self.state().check_sign_on(&sync);
+        checked.map_err(|rejection| refusal(rejection.into()))?;
         self.apply_sync(sync).await.map_err(refusal)
     }
 

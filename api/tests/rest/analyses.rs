@@ -27,7 +27,6 @@ async fn start(head: &TestHead, user: &str, version: &Value) -> TestResponse {
 /// Alice offers an analysis to Bob. Also returns its version.
 async fn prepare() -> (TestHead, Value) {
     let head = TestHead::new().await;
-    head.apply(model::Command::SetClusterVersion(4)).await;
     set_members(&head, &["alice", "bob"]).await;
     let offered = offer(&head, json!({"script": "echo $NOTE >report"})).await;
     let version = offered.expect(201)["version"].clone();

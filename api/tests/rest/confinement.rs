@@ -19,7 +19,6 @@ use crate::support::{TestHead, TestResponse, request};
 /// A head with this policy. Everybody may use all networks, root, ports and three volumes.
 async fn head(job_api: &str) -> TestHead {
     let head = TestHead::new().await;
-    head.apply(Command::SetClusterVersion(3)).await;
     let all = json!({"everyone": true});
     let jobs = json!({
         "job_api": job_api, "default_network": "bridge", "root_volumes": "read_only",
@@ -506,8 +505,8 @@ async fn front_ends_keep_restrictions() {
 
 #[tokio::test]
 async fn only_a_cluster_that_had_version_2_keeps_the_full_api_and_is_advised() {
-    for (versions, job_api, advice) in [(&[3][..], "confined", 0), (&[2, 3], "full", 1)] {
-        let head = TestHead::new().await;
+    for (versions, job_api, advice) in [(&[4][..], "confined", 0), (&[2, 4], "full", 1)] {
+        let head = TestHead::of_version(1).await;
         for version in versions {
             head.apply(Command::SetClusterVersion(*version)).await;
         }

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 
 use crate::multi_tenancy::{put, submit};
 use crate::support::TestHead;
-use crate::workload::upgraded_head;
 
 const MIB: u64 = 1 << 20;
 const QUEUE: &str = "/queues/default";
@@ -20,7 +19,7 @@ async fn memory_of(head: &TestHead, job: Value) -> u64 {
 
 #[tokio::test]
 async fn job_without_memory_gets_the_larger_default_within_the_maximum() {
-    let head = upgraded_head().await;
+    let head = TestHead::new().await;
     let growing = json!({"retry": "2:oom", "retry_memory_factor": 2,
         "retry_memory_max_bytes": 512 * MIB});
     for (per_cpu, per_job, max, job, expected) in [
@@ -53,7 +52,7 @@ async fn job_without_memory_gets_the_larger_default_within_the_maximum() {
 
 #[tokio::test]
 async fn client_that_knows_only_the_spec_keeps_the_default() {
-    let head = upgraded_head().await;
+    let head = TestHead::new().await;
     let before = put(&head, QUEUE, &json!({})).await;
     let memory = json!({"per_job_bytes": 500 * MIB});
     let set = put(&head, QUEUE, &json!({"default_memory": memory})).await;
@@ -70,7 +69,7 @@ async fn client_that_knows_only_the_spec_keeps_the_default() {
 
 #[tokio::test]
 async fn default_that_no_job_could_request_is_rejected() {
-    let head = upgraded_head().await;
+    let head = TestHead::new().await;
     for (field, bytes) in [("per_cpu_bytes", 2000), ("per_job_bytes", u64::MAX)] {
         let body = json!({"default_memory": {field: bytes}}).to_string();
         let response = head.request("admin", "PUT", QUEUE, &body).await;
@@ -79,15 +78,4 @@ async fn default_that_no_job_could_request_is_rejected() {
             Some(format!("default_memory.{field}"))
         );
     }
-}
-
-#[tokio::test]
-async fn default_is_refused_until_the_upgrade_is_finished() {
-    let head = TestHead::new().await;
-    let body = json!({"default_memory": {"per_cpu_bytes": 500 * MIB}}).to_string();
-    let response = head.request("admin", "PUT", QUEUE, &body).await;
-    let detail = response.problem(409, "CONFLICT").detail;
-    assert!(detail.contains("finish the upgrade"), "{detail}");
-    put(&head, QUEUE, &json!({"default_memory": {}})).await;
-    assert_eq!(memory_of(&head, json!({})).await, 1024);
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::multi_tenancy::put;
 use crate::support::TestHead;
 use crate::why::get;
-use crate::workload::{end, start_on, submitted, upgraded_head};
+use crate::workload::{end, start_on, submitted};
 
 /// Six nodes, of which the first two are in the old rack.
 struct Site {
@@ -30,7 +30,7 @@ struct Task {
 
 impl Site {
     async fn new(seed: u64) -> Site {
-        let head = upgraded_head().await;
+        let head = TestHead::new().await;
         let mut nodes = Vec::new();
         for number in 0..6 {
             let node = head.join(&format!("node{number}"), NodeRole::Worker).await;

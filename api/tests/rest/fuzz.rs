@@ -231,7 +231,6 @@ fn serialize(body: &Value, rng: &mut Rng) -> Vec<u8> {
 #[tokio::test(start_paused = true)]
 async fn mutated_body_causes_no_server_error() {
     let head = TestHead::new().await;
-    head.apply(model::Command::SetClusterVersion(2)).await;
     let job = head.submit("alice").await;
     head.run(job, 0).await;
     let mut rng = Rng::new("mutated_body_causes_no_server_error");
@@ -342,7 +341,6 @@ fn random_path(path: &str, operation: &Value, rng: &mut Rng) -> String {
 #[tokio::test(start_paused = true)]
 async fn random_path_or_query_causes_no_server_error() {
     let head = TestHead::new().await;
-    head.apply(model::Command::SetClusterVersion(2)).await;
     let job = head.submit("alice").await;
     head.run(job, 0).await;
     head.submit("alice").await;

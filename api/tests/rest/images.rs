@@ -13,7 +13,6 @@ use crate::support::backend::BackendMode;
 #[tokio::test(start_paused = true)]
 async fn allowed_images_are_counted_on_the_nodes_that_respond() {
     let head = TestHead::new().await;
-    head.apply(Command::SetClusterVersion(2)).await;
     for (name, size) in [("a", Some(7)), ("b", Some(5)), ("silent", None)] {
         let node = head.join(name, NodeRole::Worker).await;
         let mut info = head.store.read().node(node).unwrap().info.clone();

@@ -256,15 +256,14 @@ async fn number_of_reported_errors_is_limited() {
 
 #[tokio::test]
 async fn account_that_got_the_id_minus_one_earlier_can_be_disabled() {
-    let head = TestHead::new().await;
+    let head = TestHead::of_version(2).await;
     let put = async |name: &str, disabled: bool| {
         let body = format!(r#"{{"uid": 4294967295, "gid": 7, "disabled": {disabled}}}"#);
         let path = format!("/users/{name}");
         head.request("admin", "PUT", &path, &body).await
     };
-    head.apply(Command::SetClusterVersion(2)).await;
     assert!(put("old", false).await.status.is_success());
-    head.apply(Command::SetClusterVersion(3)).await;
+    head.apply(Command::SetClusterVersion(4)).await;
     put("new", false).await.problem(422, "INVALID");
     assert_eq!(put("old", true).await.expect(200)["disabled"], true);
 }

@@ -15,12 +15,6 @@ use crate::workload::{end, report, start_on, submitted};
 
 const MIB: u64 = 1 << 20;
 
-async fn head_of_version(version: u8) -> TestHead {
-    let head = TestHead::new().await;
-    head.apply(Command::SetClusterVersion(version)).await;
-    head
-}
-
 async fn show(head: &TestHead, id: impl std::fmt::Display) -> Value {
     get(head, "admin", &format!("/jobs/{id}")).await
 }
@@ -89,7 +83,7 @@ fn node_of(head: &TestHead, gang: JobId, rank: u32) -> NodeId {
 #[tokio::test]
 async fn gang_ends_only_when_its_lost_node_has_confirmed_the_stop_or_is_marked_lost() {
     for (lost, returns) in [(0, true), (0, false), (1, true), (1, false)] {
-        let head = head_of_version(3).await;
+        let head = TestHead::new().await;
         let (gang, next) = running_gang(&head, true).await;
         mark_down(&head, node_of(&head, gang, lost)).await;
         assert_eq!(
@@ -118,7 +112,7 @@ async fn gang_ends_only_when_its_lost_node_has_confirmed_the_stop_or_is_marked_l
 #[tokio::test]
 async fn gang_that_was_cancelled_or_has_succeeded_waits_for_its_lost_node_too() {
     for (outcome, expected) in [(Cancelled, "cancelled"), (Succeeded, "succeeded")] {
-        let head = head_of_version(3).await;
+        let head = TestHead::new().await;
         let (gang, _) = running_gang(&head, true).await;
         if outcome == Cancelled {
             post(&head, gang, "cancel").await;
@@ -133,7 +127,7 @@ async fn gang_that_was_cancelled_or_has_succeeded_waits_for_its_lost_node_too() 
 
 #[tokio::test]
 async fn gang_ends_without_its_node_while_heads_of_version_2_may_apply_the_log() {
-    let head = head_of_version(2).await;
+    let head = TestHead::of_version(2).await;
     let (gang, _) = running_gang(&head, true).await;
     mark_down(&head, node_of(&head, gang, 0)).await;
     end(&head, gang.task_at(1), Cancelled, 1).await;
@@ -143,7 +137,7 @@ async fn gang_ends_without_its_node_while_heads_of_version_2_may_apply_the_log()
 #[tokio::test]
 async fn killed_rank_stops_the_others_and_gives_the_gang_its_state() {
     for first_node_only in [false, true] {
-        let head = head_of_version(3).await;
+        let head = TestHead::new().await;
         let (gang, next) = running_gang(&head, first_node_only).await;
         end(&head, gang.task_at(1), OutOfMemory, 1).await;
         assert_eq!(show(&head, gang.task_at(0)).await["state"], "stopping");
@@ -155,12 +149,8 @@ async fn killed_rank_stops_the_others_and_gives_the_gang_its_state() {
 
 #[tokio::test]
 async fn no_requeue_keeps_automatic_memory_from_starting_a_task_twice() {
-    for (version, requeue, first_mib, expected) in [
-        (3, None, 480, "pending"),
-        (3, Some(false), 480, "out_of_memory"),
-        (2, Some(false), 4096, "out_of_memory"),
-    ] {
-        let head = head_of_version(version).await;
+    for (requeue, expected) in [(None, "pending"), (Some(false), "out_of_memory")] {
+        let head = TestHead::new().await;
         let earlier = submitted(&head, "alice", json!({})).await.task();
         start_on(&head, earlier, head.node, "").await;
         end(&head, earlier, Succeeded, 100).await;
@@ -169,21 +159,21 @@ async fn no_requeue_keeps_automatic_memory_from_starting_a_task_twice() {
         assert_eq!(response["auto_memory"] == true, requeue.is_none());
         let task = JobId(response["id"].as_u64().unwrap()).task();
         start_on(&head, task, head.node, "").await;
-        assert_eq!(show(&head, task).await["memory_bytes"], first_mib * MIB);
+        assert_eq!(show(&head, task).await["memory_bytes"], 480 * MIB);
         end(&head, task, OutOfMemory, 500).await;
         let shown = show(&head, task).await;
-        assert_eq!(shown["state"], expected, "{requeue:?} at version {version}");
+        assert_eq!(shown["state"], expected, "{requeue:?}");
         assert_eq!(shown["spec"]["requeue"], false, "as in 0.2.0");
         assert_eq!(
             shown["message"].to_string().contains("--no-requeue"),
-            (version, requeue) == (3, Some(false))
+            requeue == Some(false)
         );
     }
 }
 
 #[tokio::test]
 async fn automatic_memory_waits_for_a_quota_that_fails_other_jobs() {
-    let head = head_of_version(3).await;
+    let head = TestHead::new().await;
     let mut policy = get(&head, "admin", "/policy").await;
     policy["jobs"]["on_quota_exceeded"] = json!("fail");
     put(&head, "/policy", &policy).await;
@@ -210,7 +200,7 @@ async fn automatic_memory_waits_for_a_quota_that_fails_other_jobs() {
 
 #[tokio::test]
 async fn lost_node_counts_with_its_prefetched_tasks_and_is_the_first_suspect() {
-    let head = head_of_version(3).await;
+    let head = TestHead::new().await;
     let array = submitted(&head, "alice", json!({"cpu": 4, "array": "0-299"})).await;
     let prefetched = || head.store.read().job(array).unwrap().prefetched_count();
     let mut done = 0;

@@ -14,7 +14,6 @@ const HOUR: Millis = Millis::seconds(3600);
 
 async fn new_head() -> TestHead {
     let head = TestHead::new().await;
-    head.apply(Command::SetClusterVersion(3)).await;
     head.set_password("admin", false).await;
     head
 }

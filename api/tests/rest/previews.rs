@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::multi_tenancy::put;
 use crate::support::TestHead;
 use crate::why::schedule;
-use crate::workload::{submitted, upgraded_head};
+use crate::workload::submitted;
 
 /// The ID and the effect of each affected job.
 async fn preview(head: &TestHead, kind: &str, name: &str, request: Value) -> String {
@@ -24,7 +24,7 @@ async fn preview(head: &TestHead, kind: &str, name: &str, request: Value) -> Str
 
 #[tokio::test]
 async fn preview_names_the_affected_jobs_and_changes_nothing() {
-    let head = upgraded_head().await;
+    let head = TestHead::new().await;
     for (user, cpu) in [("bob", 4), ("alice", 2), ("alice", 2)] {
         submitted(&head, user, json!({"cpu": cpu, "time_limit_seconds": 3600})).await;
         schedule(&head).await;

@@ -15,7 +15,6 @@ const NIGHTLY: &str = r#"{"template":"t","cron":"0 2 * * *","time_zone":"UTC"}"#
 
 /// Creates the template `t` and the schedule `s`.
 pub async fn create(head: &TestHead, user: &str, cron: &str, zone: &str, overlap: &str) {
-    head.apply(Command::SetClusterVersion(2)).await;
     head.request(user, "PUT", "/templates/t", JOB)
         .await
         .expect(201);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::multi_tenancy::{put, submit};
 use crate::support::TestHead;
 use crate::why::get;
-use crate::workload::{end, report, start_on, submitted, upgraded_head};
+use crate::workload::{end, report, start_on, submitted};
 
 const GIB: u64 = 1 << 30;
 
@@ -40,7 +40,7 @@ async fn need(head: &TestHead, task: TaskId, used_mib: u64) -> u64 {
 
 #[tokio::test]
 async fn jobs_are_sized_by_similar_ones_of_their_user_and_arrays_by_their_own_tasks() {
-    let head = upgraded_head().await;
+    let head = TestHead::new().await;
     let fixed = submitted(&head, "alice", json!({"name": "STAR (liver)"})).await;
     let mut pending = Vec::new();
     for (user, name, image, expected) in [
@@ -74,7 +74,7 @@ async fn jobs_are_sized_by_similar_ones_of_their_user_and_arrays_by_their_own_ta
 
 #[tokio::test]
 async fn task_grows_while_its_node_has_room_and_then_runs_again_up_to_its_maximum() {
-    let head = upgraded_head().await;
+    let head = TestHead::new().await;
     let other = submitted(&head, "bob", json!({"memory_bytes": 6 * GIB}))
         .await
         .task();
@@ -106,7 +106,7 @@ async fn growth_stays_within_the_quotas() {
         json!({"memory_bytes": 3 * GIB}),
         json!({"memory_gib_hours": 3}),
     ] {
-        let head = upgraded_head().await;
+        let head = TestHead::new().await;
         put(&head, "/users/alice/quota", &quota).await;
         let job = json!({"auto_memory": true, "array": "0-1", "time_limit_seconds": 3600,
             "grace_period_seconds": 0});
@@ -121,7 +121,7 @@ async fn growth_stays_within_the_quotas() {
 
 #[tokio::test]
 async fn queue_sizes_what_a_job_leaves_open_if_that_may_run_twice() {
-    let head = upgraded_head().await;
+    let head = TestHead::new().await;
     put(
         &head,
         "/queues/default",
@@ -136,11 +136,10 @@ async fn queue_sizes_what_a_job_leaves_open_if_that_may_run_twice() {
         (json!({"requeue": false}), [false, true]),
         (json!({"nodes": 2}), [false, true]),
     ] {
-        let shown = show(&head, submitted(&head, "alice", job).await).await;
-        assert_eq!(
-            ["auto_memory", "auto_time"].map(|flag| shown["spec"][flag] == true),
-            expected
-        );
+        let response = submit(&head, "alice", job).await.expect(201);
+        let shown = show(&head, model::JobId(response["id"].as_u64().unwrap())).await;
+        let flags = [&response["auto_memory"], &shown["spec"]["auto_time"]];
+        assert_eq!(flags.map(|flag| *flag == true), expected);
     }
     let refused = submit(&head, "alice", json!({"nodes": 2, "auto_memory": true})).await;
     assert_eq!(
@@ -157,7 +156,7 @@ async fn estimate_passes_a_blocked_job_but_no_reservation_and_no_promoted_job() 
         ("reserved", "pending"),
         ("promoted", "pending"),
     ] {
-        let head = upgraded_head().await;
+        let head = TestHead::new().await;
         let mut policy = get(&head, "admin", "/policy").await;
         policy["scheduler"]["policy"] = json!("fifo");
         if case == "promoted" {
@@ -191,7 +190,7 @@ async fn estimate_passes_a_blocked_job_but_no_reservation_and_no_promoted_job() 
 
 #[tokio::test]
 async fn all_pending_jobs_are_resized_in_turn_and_within_their_quota() {
-    let head = upgraded_head().await;
+    let head = TestHead::new().await;
     put(&head, "/users/alice/quota", &json!({"memory_gib_hours": 4})).await;
     let job = json!({"argv": ["true"], "auto_memory": true, "time_limit_seconds": 3600});
     head.request(
@@ -216,7 +215,7 @@ async fn random_growth_and_ends_never_overbook_the_node() {
     use model::jobs::attempt::Outcome::{Failed, SystemError};
     for seed in 0..5 {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let head = upgraded_head().await;
+        let head = TestHead::new().await;
         for max in [None, Some(2 * GIB), Some(6 * GIB)] {
             let job = json!({"auto_memory": true, "auto_time": true, "memory_bytes": max,
                 "array": "0-19", "cpu": 0.1, "retry": "2"});

@@ -115,8 +115,13 @@ impl TestResponse {
 
 impl TestHead {
     pub async fn new() -> TestHead {
+        TestHead::of_version(model::format::MIXED_VERSION).await
+    }
+
+    /// With an older version, for a test that stores data of that before it raises the version.
+    pub async fn of_version(version: u8) -> TestHead {
         let mut head = TestHead::empty();
-        head.init_cluster().await;
+        head.init_cluster(version).await;
         head.node = head.join("n1", NodeRole::Worker).await;
         head
     }
@@ -136,7 +141,7 @@ impl TestHead {
         }
     }
 
-    async fn init_cluster(&self) {
+    async fn init_cluster(&self, version: u8) {
         let node_info = NodeInfo {
             api_addr: "head1.lab:8443".into(),
             peer_addr: "head1.lab:8444".into(),
@@ -153,6 +158,7 @@ impl TestHead {
             timeouts: Timeouts::default(),
         }))
         .await;
+        self.apply(Command::SetClusterVersion(version)).await;
         let users = [
             ("op", Role::Operator),
             ("alice", Role::User),

@@ -12,12 +12,6 @@ use crate::support::{TestHead, TestResponse};
 
 const DAY_MILLIS: u64 = 86_400_000;
 
-async fn head() -> TestHead {
-    let head = TestHead::new().await;
-    head.apply(Command::SetClusterVersion(3)).await;
-    head
-}
-
 fn digest(content: &str) -> String {
     Digest(Sha256::digest(content).into()).to_string()
 }
@@ -74,7 +68,7 @@ async fn names(head: &TestHead, user: &str) -> Vec<Value> {
 
 #[tokio::test]
 async fn other_user_cannot_see_use_or_detect_an_upload() {
-    let head = head().await;
+    let head = TestHead::new().await;
     let id = upload(&head, "secret").await;
     let path = format!("/uploads/{id}");
     for other in ["bob", "admin"] {
@@ -107,7 +101,7 @@ async fn other_user_cannot_see_use_or_detect_an_upload() {
 
 #[tokio::test]
 async fn job_needs_a_complete_upload() {
-    let head = head().await;
+    let head = TestHead::new().await;
     let created = create(&head, "alice", "data").await.expect(200);
     let body = job(created["id"].as_str().unwrap());
     let refused = head
@@ -123,7 +117,7 @@ async fn job_needs_a_complete_upload() {
 
 #[tokio::test]
 async fn quota_evicts_the_oldest_upload_that_nothing_needs() {
-    let head = head().await;
+    let head = TestHead::new().await;
     head.request(
         "admin",
         "PUT",
@@ -153,7 +147,7 @@ async fn quota_evicts_the_oldest_upload_that_nothing_needs() {
 
 #[tokio::test]
 async fn upload_expires_once_no_job_and_no_template_needs_it() {
-    let head = head().await;
+    let head = TestHead::new().await;
     let of_job = upload(&head, "job").await;
     let of_template = upload(&head, "template").await;
     upload(&head, "unused").await;
@@ -191,7 +185,7 @@ async fn upload_expires_once_no_job_and_no_template_needs_it() {
 
 #[tokio::test]
 async fn upload_outlives_a_clock_that_jumps() {
-    let head = head().await;
+    let head = TestHead::new().await;
     upload(&head, "data").await;
     let before = head.store.read().now();
     head.store.advance(365 * DAY_MILLIS);
@@ -203,7 +197,7 @@ async fn upload_outlives_a_clock_that_jumps() {
 
 #[tokio::test]
 async fn lost_upload_is_reported_and_refused_until_it_is_sent_again() {
-    let head = head().await;
+    let head = TestHead::new().await;
     let id = upload(&head, "data").await;
     head.backend.files.blobs.lock().unwrap().clear();
     head.apply(Command::ChangeUpload(Box::new(ChangeUpload {
@@ -245,7 +239,7 @@ async fn lost_upload_is_reported_and_refused_until_it_is_sent_again() {
 
 #[tokio::test]
 async fn last_holder_of_an_upload_leaves_only_with_a_confirmation() {
-    let head = head().await;
+    let head = TestHead::new().await;
     let node = head.join("head2", NodeRole::Head).await;
     let raft_role = DesiredRaftRole::Voter;
     head.apply(Command::SetRaftRole(SetRaftRole { node, raft_role }))
@@ -275,7 +269,7 @@ async fn last_holder_of_an_upload_leaves_only_with_a_confirmation() {
 
 #[tokio::test]
 async fn spec_is_the_whole_request() {
-    let head = head().await;
+    let head = TestHead::new().await;
     let id = upload(&head, "data").await;
     let body = json!({"argv": ["true"], "uploads": [id], "columns": ["a"], "rows": [["1"]]});
     head.request("alice", "POST", "/jobs", &body.to_string())
@@ -299,7 +293,7 @@ async fn spec_is_the_whole_request() {
 
 #[tokio::test]
 async fn tasks_are_listed_in_pages_with_their_uploaded_entries() {
-    let head = head().await;
+    let head = TestHead::new().await;
     let id = upload(&head, "a\0b\0c\0d\0e\0f\0").await;
     let body = json!({"argv": ["true"], "entries_upload": id, "array": "0-2,4-5"});
     head.request("alice", "POST", "/jobs", &body.to_string())

@@ -10,12 +10,6 @@ use serde_json::Value;
 use crate::multi_tenancy::submit;
 use crate::support::TestHead;
 
-pub async fn upgraded_head() -> TestHead {
-    let head = TestHead::new().await;
-    head.apply(Command::SetClusterVersion(2)).await;
-    head
-}
-
 pub async fn submitted(head: &TestHead, user: &str, job: Value) -> JobId {
     JobId(
         submit(head, user, job).await.expect(201)["id"]

@@ -55,7 +55,7 @@ struct Task {
 }
 
 impl<'a> RecordStream<'a> {
-    /// Sends the request. A cluster before version 4 sends bytes in place of checksums.
+    /// Sends the request.
     ///
     /// # Errors
     /// Returns the error of the server.
@@ -64,15 +64,9 @@ impl<'a> RecordStream<'a> {
         path: String,
         query: &impl Serialize,
     ) -> Result<RecordStream<'a>, CliError> {
-        let mut query = json!(query);
-        let request = |query: &Value| Request::get(&path).long_poll().query(query);
-        let response = match Box::pin(client.send(&request(&query)?)).await {
-            Err(error) if refuses_checksums(&error) => {
-                query[CHECKSUMS_AFTER] = Value::Null;
-                Box::pin(client.send(&request(&query)?)).await?
-            }
-            response => response?,
-        };
+        let query = json!(query);
+        let request = Request::get(&path).long_poll().query(&query)?;
+        let response = Box::pin(client.send(&request)).await?;
         Ok(RecordStream {
             response: Some(response),
             client,
@@ -87,8 +81,8 @@ impl<'a> RecordStream<'a> {
         })
     }
 
-    /// True if checksums were asked for, and the cluster sends them.
-    pub fn has_checksums(&self) -> bool {
+    /// True if checksums were asked for.
+    fn has_checksums(&self) -> bool {
         !self.query[CHECKSUMS_AFTER].is_null()
     }
 
@@ -257,10 +251,4 @@ impl<'a> RecordStream<'a> {
         self.header = None;
         Ok(())
     }
-}
-
-/// Earlier releases do not know the parameter, and name it in the same way.
-fn refuses_checksums(error: &CliError) -> bool {
-    let problem = error.problem.as_ref();
-    problem.and_then(|problem| problem.field.as_deref()) == Some(CHECKSUMS_AFTER)
 }

@@ -270,7 +270,7 @@ async fn get_path(
     .of_tasks(session, job, query)
     .await
     .map_err(|error| {
-        // A cluster before version 2 has no streams of files, and the first error names the remedy.
+        // The first error names the remedy.
         if let Some(first) =
             not_a_file.filter(|_| error.has_code(code::CONFLICT) || error.has_code(code::NOT_FOUND))
         {

@@ -50,11 +50,7 @@ impl VolumeCopy<'_> {
     /// # Errors
     /// Returns an error if a file cannot be read or written, or no round makes progress.
     pub async fn run(&self) -> Result<u64, CliError> {
-        let Some(mut resumptions) = Box::pin(self.compare(&Resumptions::new())).await? else {
-            self.send(Archive::new(self.folder)?, self.request()?)
-                .await??;
-            return Ok(0);
-        };
+        let mut resumptions = Box::pin(self.compare(&Resumptions::new())).await?;
         let mut reused_bytes = self.reused_bytes(&resumptions);
         let mut stalled_rounds = 0;
         for _ in 0..ROUNDS_MAX {
@@ -105,7 +101,7 @@ impl VolumeCopy<'_> {
                     ));
                     sleep(BACKOFF_MAX).await;
                 }
-                compared => return compared.map(Option::unwrap_or_default),
+                compared => return compared,
             }
         }
     }

@@ -19,6 +19,14 @@ pub const FIRST_CLUSTER_VERSION: u8 = versioned::FIRST;
 /// must depend on [`crate::state::Meta::version`], because old logs are applied again.
 pub const CLUSTER_VERSION: u8 = versioned::NEWEST;
 
+/// That of the previous release. Only nodes that support it can be mixed with those of this one. A
+/// cluster with an older version serves nobody until its leader has raised that.
+pub const MIXED_VERSION: u8 = 4;
+
+/// What to do about a node before [`MIXED_VERSION`].
+pub const UPGRADE_TOGETHER: &str = "releases before 0.4.0 cannot run beside later ones: stop all \
+                                    nodes, upgrade them together, and start them again";
+
 /// The cluster versions that a release supports. The default is those of this release.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClusterVersions {
@@ -44,6 +52,9 @@ impl ClusterVersions {
     /// Why the release cannot be part of a cluster with this version, and the remedy.
     pub fn incompatibility(self, cluster: u8) -> Option<String> {
         let ClusterVersions { oldest, newest } = self;
+        if newest < MIXED_VERSION {
+            return Some(UPGRADE_TOGETHER.into());
+        }
         if cluster > newest {
             return Some(format!(
                 "the cluster has version {cluster}, and this release supports up to {newest}: \

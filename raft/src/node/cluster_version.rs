@@ -9,6 +9,7 @@
 
 use std::sync::Weak;
 
+use model::format::{MIXED_VERSION, UPGRADE_TOGETHER};
 use model::{Command, NodeId, store::ReplicatedStore};
 use tokio_util::sync::CancellationToken;
 
@@ -38,6 +39,9 @@ async fn check(head: &RaftNode) {
     if !head.is_leader() || !state.is_initialized() {
         return;
     }
+    if state.meta().version < MIXED_VERSION && head.supported_version() >= MIXED_VERSION {
+        return leave_old_version(head).await;
+    }
     let common = common_version(head);
     if common <= Some(state.meta().version) {
         return;
@@ -48,11 +52,28 @@ async fn check(head: &RaftNode) {
     let others = others.map(|node| node.info.cluster_versions.newest);
     let common = common.map(|members| others.fold(members, u8::min));
     if let Some(version) = common.filter(|version| *version > state.meta().version) {
-        let raised = head.propose(Command::SetClusterVersion(version)).await;
-        match raised {
-            Ok(_) => tracing::info!(version, "cluster version raised"),
-            Err(error) => tracing::debug!(%error, "cluster version not raised"),
-        }
+        raise(head, version).await;
+    }
+}
+
+/// Waits for no absent node, since nobody could remove one that is lost. If an old head runs, lets
+/// that one lead.
+async fn leave_old_version(head: &RaftNode) {
+    let members = head.metrics().membership_config;
+    let mut versions = members
+        .nodes()
+        .filter_map(|(node, _)| head.0.peers.version(*node));
+    if versions.all(|version| version >= MIXED_VERSION) {
+        return raise(head, MIXED_VERSION).await;
+    }
+    tracing::error!(hint = UPGRADE_TOGETHER, "another head is too old");
+    head.step_down().await;
+}
+
+async fn raise(head: &RaftNode, version: u8) {
+    match head.propose(Command::SetClusterVersion(version)).await {
+        Ok(_) => tracing::info!(version, "cluster version raised"),
+        Err(error) => tracing::debug!(%error, "cluster version not raised"),
     }
 }
 

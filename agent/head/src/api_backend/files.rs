@@ -46,7 +46,7 @@ impl WorkerFiles {
         let is_local = state
             .node(node)
             .is_some_and(|node| node.info.shared_dir.is_empty());
-        if is_local || state.meta().version < 2 {
+        if is_local {
             return None;
         }
         let sharing = state

@@ -40,10 +40,7 @@ pub(super) async fn is_clock_confirmed(ctx: &LeaderContext) -> bool {
         return ctx.raft.check_clock().await;
     }
     let state = ctx.raft.read();
-    // Nodes of version 1 do not compare clocks.
-    let others = state
-        .nodes()
-        .filter(|node| node.id != status.node && node.info.cluster_versions.newest > 1);
+    let others = state.nodes().filter(|node| node.id != status.node);
     let (agreeing, rest): (Vec<_>, Vec<_>) = others.partition(|node| {
         let warnings = ctx
             .sessions

@@ -112,10 +112,8 @@ pub(super) async fn expire(ctx: LeaderContext) {
                     "this head was off or its clock has jumped, removing expired records later"
                 );
             }
-        } else if ctx.raft.read().meta().version >= 3 {
+        } else {
             ctx.propose(Command::ExpireBy(time)).await;
-        } else if !is_behind {
-            ctx.propose(Command::Expire).await;
         }
     }
 }
@@ -124,7 +122,7 @@ pub(super) async fn expire(ctx: LeaderContext) {
 /// cluster has none, so this proposes one that removes nothing.
 async fn reset_cluster_time(ctx: &LeaderContext) {
     let is_ahead = || ctx.raft.read().now().since(ctx.raft.now()) > CLOCK_SKEW_MAX;
-    if !is_ahead() || ctx.raft.read().meta().version < 3 {
+    if !is_ahead() {
         return;
     }
     // The comparison may correct the clock of this head instead.

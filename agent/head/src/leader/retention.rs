@@ -74,7 +74,7 @@ async fn set_aside(ctx: &LeaderContext, points: PurgePoints) -> Result<(), ReadE
     for _ in 0..SET_ASIDE_PASSES_MAX {
         let mut needed = ctx.raft.read().needed_results();
         needed.extend(ctx.raft.read().jobs_of_studies());
-        if needed.is_subset(&done) || !ctx.results.has_attributes() {
+        if needed.is_subset(&done) {
             break;
         }
         for number in ctx.raft.segments_before(points) {

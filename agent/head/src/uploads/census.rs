@@ -22,8 +22,6 @@ use super::{Uploads, needed_blobs};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Blobs that one request names.
 const FIND_BLOBS_MAX: usize = 4_096;
-/// The cluster version from which heads list the blobs that they lack, and lost uploads are marked.
-pub(super) const CENSUS_VERSION: u8 = 3;
 
 impl Uploads {
     /// Looks for blobs on all heads, also on those that have left the Raft group and are still
@@ -61,9 +59,6 @@ impl Uploads {
         }
         if node == self.raft.status().node {
             return self.find_here(blobs.clone()).await;
-        }
-        if self.raft.read().meta().version < CENSUS_VERSION {
-            return (self.request_backlog(node).await?.blobs == 0).then(Blobs::new);
         }
         let mut by_user = BTreeMap::<&UserName, Vec<Blob>>::new();
         for (user, blob) in blobs {

@@ -12,7 +12,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use transport::message::UploadError;
 
-use super::census::CENSUS_VERSION;
 use super::{Uploads, needed_blobs};
 
 /// Interval of the passes while the uploads change.
@@ -155,9 +154,6 @@ impl Uploads {
     /// Returns the blobs of the backlog that no responding head has. As leader, records which
     /// uploads are lost.
     async fn find_losses(&self, state: &State, backlog: &Blobs) -> Blobs {
-        if state.meta().version < CENSUS_VERSION {
-            return Blobs::new();
-        }
         let is_leader = self.raft.is_leading();
         let mut wanted = backlog.clone();
         for (user, _, upload) in state.uploads().all() {

@@ -69,7 +69,7 @@ impl Sandboxes {
         kind: Kind,
     ) -> Place {
         let is_task = assignment.array.is_some() && assignment.hosts().is_empty();
-        let has_slot = (is_task || kind.job.is_none()) && self.shims.has_slots();
+        let has_slot = is_task || kind.job.is_none();
         let slot = has_slot.then(|| self.slots.take(&self.shims, &kind));
         let shim = self.shims.shim(attempt_dir);
         let of_slot = slot.as_ref().and_then(Slot::cgroup);

@@ -11,7 +11,6 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
@@ -304,9 +303,7 @@ impl Shim {
         if spec.launch.waits_for_turn {
             self.shims.waiting().insert(self.attempt);
         }
-        let records_usage = self.shims.0.records_usage.load(Ordering::Relaxed);
         let launch = Launch {
-            usage_interval_ms: spec.launch.usage_interval_ms.filter(|_| records_usage),
             keeps_listener: files.listener.is_none(),
             attempt: spec.slot.as_ref().map(|_| self.name.clone()),
             kept_paths,

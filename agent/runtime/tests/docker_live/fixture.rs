@@ -107,7 +107,6 @@ impl Fixture {
             ..DockerConfig::new(socket.into(), ClusterId(cluster), NodeId(3))
         };
         let runtime = DockerRuntime::connect(config.clone()).await.unwrap();
-        runtime.shims().unwrap().set_cluster_version(4);
         Fixture {
             runtime,
             config,

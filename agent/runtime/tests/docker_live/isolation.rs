@@ -174,7 +174,6 @@ async fn usage_is_complete_after_exit_and_cgroup_is_removed() {
 #[tokio::test]
 async fn peak_memory_excludes_page_cache() {
     let fixture = Fixture::new().await;
-    fixture.runtime.shims().unwrap().set_cluster_version(3);
     let attempt_dir = fixture.attempt_dir(1, 10);
     let command = "dd if=/dev/zero of=file bs=1M count=50 2>/dev/null";
     chown_to(&attempt_dir.work(), 65534, 65534);
@@ -192,7 +191,6 @@ async fn peak_memory_excludes_page_cache() {
 #[tokio::test]
 async fn peak_memory_includes_a_deleted_file_in_memory() {
     let fixture = Fixture::new().await;
-    fixture.runtime.shims().unwrap().set_cluster_version(3);
     let attempt_dir = fixture.attempt_dir(1, 10);
     let command = "head -c 30m /dev/zero >/dev/shm/file; sleep 0.3; rm /dev/shm/file; sleep 0.3
         dd if=/dev/zero of=file bs=1M count=60 2>/dev/null";

@@ -240,9 +240,7 @@ impl Watcher {
 
     /// Fails with the reason if an attempt must be given back because of a volume.
     pub(crate) async fn check_volumes(&self, assignment: &Assignment) -> Result<(), String> {
-        if !self.knows_volumes().await {
-            return Ok(());
-        }
+        self.wait_for_volumes().await;
         let staged = assignment.staging.iter().flat_map(|access| &access.volumes);
         let mounted = assignment.spec.volumes.iter().zip(&assignment.mounts);
         let paths = staged
@@ -277,16 +275,15 @@ impl Watcher {
         Ok(())
     }
 
-    /// Waits until a head has listed the volumes once. False if the cluster is too old for that.
-    pub(crate) async fn knows_volumes(&self) -> bool {
-        self.may_report().await
-            && self
-                .volumes
-                .list
-                .subscribe()
-                .wait_for(|(at, _)| at.is_some())
-                .await
-                .is_ok()
+    /// Waits until a head has listed the volumes once.
+    pub(crate) async fn wait_for_volumes(&self) {
+        // The sender is a field of this watcher.
+        let _ = self
+            .volumes
+            .list
+            .subscribe()
+            .wait_for(|(at, _)| at.is_some())
+            .await;
     }
 
     /// Checks, and perhaps creates, the directories of the owner of an attempt.
@@ -374,10 +371,8 @@ impl Watcher {
         host_path: &str,
         owner: &Owner,
     ) -> Result<bool, String> {
-        let knows_volumes = timeout(START_DELAY_MAX, self.knows_volumes()).await;
-        if !knows_volumes.or(Err("no head has told the node of its volumes yet"))? {
-            return Ok(true);
-        }
+        let listed = timeout(START_DELAY_MAX, self.wait_for_volumes()).await;
+        listed.or(Err("no head has told the node of its volumes yet"))?;
         let meant = || {
             let (_, volumes) = &*self.volumes.list.borrow();
             Vec::from_iter(

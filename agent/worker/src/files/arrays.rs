@@ -41,8 +41,6 @@ const ENTRIES: usize = 5;
 #[derive(Debug, Default)]
 pub(crate) struct Arrays {
     dir: PathBuf,
-    /// False while the node could be downgraded to a release that knows no records.
-    is_enabled: AtomicBool,
     active: Mutex<HashMap<JobId, Weak<ArrayFiles>>>,
     /// Locked while a directory is created from its record.
     restoring: Mutex<()>,
@@ -73,17 +71,10 @@ impl Arrays {
         }
     }
 
-    pub(crate) fn set_cluster_version(&self, version: u8) {
-        self.is_enabled.store(version >= 2, Ordering::Relaxed);
-    }
-
     /// Adds a new attempt to its array, if it could be silent.
     pub(crate) fn join(&self, assignment: &Assignment, ids: (u32, u32)) -> Option<Arc<ArrayFiles>> {
         let attempt = assignment.attempt;
-        if AttemptPlan::of(assignment).silent_task != Reuse::Allowed
-            || attempt.number != 1
-            || !self.is_enabled.load(Ordering::Relaxed)
-        {
+        if AttemptPlan::of(assignment).silent_task != Reuse::Allowed || attempt.number != 1 {
             return None;
         }
         let meta = AttemptMeta::of(assignment, ids);

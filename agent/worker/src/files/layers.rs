@@ -44,8 +44,6 @@ pub(crate) struct Layers {
     writable: Mutex<HashMap<PathBuf, Weak<Overlay>>>,
     /// The layer and the place of each large result that was stored since the start, by its key.
     results: Mutex<HashMap<Digest, (Layer, PathBuf)>>,
-    /// False while a head or this node could have a release that knows no evicted files.
-    may_evict: AtomicBool,
     /// True once a probe has shown that the kernel can hide hard links from tasks.
     may_link: AtomicBool,
     /// By job directory, the overlays of stubs below its own.
@@ -78,16 +76,11 @@ impl Layers {
             linking: RwLock::default(),
             writable: Mutex::default(),
             results: Mutex::default(),
-            may_evict: AtomicBool::default(),
             may_link: AtomicBool::default(),
             views: Mutex::default(),
             evicting: Mutex::default(),
             has_evicted: AtomicBool::default(),
         }
-    }
-
-    pub(crate) fn set_cluster_version(&self, version: u8) {
-        self.may_evict.store(version >= 4, Ordering::Relaxed);
     }
 
     /// Fails unless the file system can have overlays, and the process `pid` sees them.

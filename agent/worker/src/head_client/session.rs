@@ -18,6 +18,9 @@ use transport::message::{
 };
 use transport::{FrameReceiver, FrameSender, Protocol, TransportError};
 
+use model::format::{MIXED_VERSION, UPGRADE_TOGETHER};
+use transport::error::Refusal;
+
 use super::client::HeadClient;
 use super::data_connection;
 use crate::state_db::StateDbError;
@@ -91,6 +94,14 @@ pub(super) async fn run(
         }
     });
     let connection = connection?;
+    if connection.version() < MIXED_VERSION {
+        let reason = format!(
+            "{}: {UPGRADE_TOGETHER}",
+            Refusal::IncompatibleRelease.phrase()
+        );
+        connection.close(&reason);
+        return Err(TransportError::Closed(reason).into());
+    }
     let stream = connection.open().await?;
     let (mut sender, mut receiver) = (stream.sender, stream.receiver);
     sender.set_priority(SESSION_PRIORITY)?;
@@ -240,7 +251,7 @@ impl Session<'_> {
         (self.client.cluster_version).send_replace(ack.cluster_version);
         self.client
             .runner
-            .set_cluster_version(ack.cluster_version.unwrap_or(versioned::FIRST));
+            .set_cluster_version(ack.cluster_version.unwrap_or(MIXED_VERSION));
         (self.client.runner.samples().idle_policy)
             .send_replace(Some((ack.idle, ack.app_idle_timeout)));
         let own = self.client.endpoint.certificate().borrow().profile;

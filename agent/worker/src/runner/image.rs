@@ -14,9 +14,6 @@ use transport::message::UploadError;
 
 use super::shared::Shared;
 
-/// How often a restarted node checks whether a head has told it the version of the cluster.
-const VERSION_INTERVAL: Duration = Duration::from_millis(100);
-
 /// What an attempt has learnt about its images.
 #[derive(Default)]
 pub(super) struct Pins {
@@ -63,13 +60,6 @@ pub(super) async fn settle(
     }
     let is_repeated =
         step.array.is_some() || job.main_step() > 0 || job.requeue || job.retry.is_some();
-    let version = || shared.cluster_version.load(Ordering::Relaxed);
-    while is_repeated && version() == 0 {
-        tokio::time::sleep(VERSION_INTERVAL).await;
-    }
-    if version() < 3 {
-        return Ok(step);
-    }
     let ask = async |own| {
         let start = Instant::now();
         uploads

@@ -105,10 +105,7 @@ impl Transfer {
                 written: 0,
                 reserved: 0,
             };
-            let mut list = None;
-            if node.shares_copies {
-                list = fetch.list(&input).map_err(input.failure())?;
-            }
+            let list = fetch.list(&input).map_err(input.failure())?;
             inputs.push((input, list.map_or(Progress::Unlisted, Progress::Listed)));
         }
         let mut places = Places::default();

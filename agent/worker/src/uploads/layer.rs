@@ -82,13 +82,12 @@ struct Sections<'a, R> {
 
 impl AttemptUploads {
     /// Gives the job directory `dir` a layer with its uploads, and creates that unless the node has
-    /// it. Earlier releases know no bases, so `may_have_base` needs cluster version 4. Blocks.
+    /// it. Blocks.
     pub(crate) fn unpack_once(
         &self,
         storage: &AttemptDirs,
         dir: &Path,
         meta: &AttemptMeta,
-        may_have_base: bool,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         let layers = &storage.layers;
@@ -105,10 +104,7 @@ impl AttemptUploads {
             let upload = self.describe(*id).map_err(PathError::Reader)?;
             layouts.push(Layout::new(upload.blobs().collect()));
         }
-        let mut base = None;
-        if may_have_base {
-            base = best_base(layers, meta, &layouts);
-        }
+        let base = best_base(layers, meta, &layouts);
         create(self, storage, (&layer, base), meta, &layouts, options)
     }
 }

@@ -145,7 +145,7 @@ impl Results {
         let state = self.log.state();
         let has_losses = state.uploads().lost_count() > 0
             || state.unsettled_kept_jobs().any(|(_, kept)| kept.is_lost());
-        if !self.has_attributes() || !has_losses {
+        if !has_losses {
             return Ok(());
         }
         for (job, kept) in Vec::from_iter(state.kept_jobs_from(JobId(0))) {

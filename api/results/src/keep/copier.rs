@@ -103,9 +103,9 @@ pub(super) async fn write(results: &Results, order: &Order) -> Result<Draft, Abo
         query: RecordQuery {
             only_written: true,
             marks_uploads: true,
-            with_attributes: writer.has_attributes,
-            names_inputs: writer.has_attributes,
-            follows_links: writer.has_attributes,
+            with_attributes: true,
+            names_inputs: true,
+            follows_links: true,
             ..RecordQuery::default()
         },
         audience: Audience::Copier,
@@ -151,7 +151,7 @@ pub(super) async fn write(results: &Results, order: &Order) -> Result<Draft, Abo
             Some(_) => format!("it lacks files of {count} of its tasks; {first:.500}"),
             None => format!("it lacks files: {first:.500}"),
         }),
-        recipe: copier.writer.has_attributes.then_some(recipe),
+        recipe: Some(recipe),
         ..CopySummary::default()
     };
     Ok(Draft {
@@ -177,9 +177,7 @@ impl Draft {
 impl Copier<'_> {
     async fn copy_batch(&mut self, indices: &[u32]) -> Result<(), Abort> {
         let mut tasks = self.find_tasks(indices).await?;
-        if self.writer.has_attributes {
-            self.add_samples(&mut tasks).await;
-        }
+        self.add_samples(&mut tasks).await;
         // A path of the earlier copy stays if the wanted one above it cannot be read.
         let mut tops = self.tops.clone();
         for task in &tasks {
@@ -211,16 +209,14 @@ impl Copier<'_> {
         for task in by_node.values_mut().flatten() {
             Box::pin(self.copy_targets(task)).await?;
         }
-        if self.writer.has_attributes {
-            self.reader.request.path = WORK.into();
-            self.reader.request.query.extent = Extent::Children;
-            for tasks in by_node.values_mut() {
-                for task in self.request(tasks, WORK).await {
-                    self.copy_outline(task).await?;
-                }
+        self.reader.request.path = WORK.into();
+        self.reader.request.query.extent = Extent::Children;
+        for tasks in by_node.values_mut() {
+            for task in self.request(tasks, WORK).await {
+                self.copy_outline(task).await?;
             }
-            self.reader.request.query.extent = Extent::Content;
         }
+        self.reader.request.query.extent = Extent::Content;
         for task in tasks {
             self.end_task(task).await?;
         }
@@ -284,7 +280,7 @@ impl Copier<'_> {
                     index: id.index,
                     attempt: last.number,
                     record,
-                    partial: self.writer.has_attributes.then(Vec::new),
+                    partial: Some(Vec::new()),
                     sample: earlier.sample.take(),
                     ..TaskEntry::default()
                 },
@@ -427,11 +423,10 @@ impl Copier<'_> {
                     has(&task.earlier, target) || task.targets.contains_key(target)
                 });
                 let has_room = is_known || task.targets.len() < self.targets_max();
-                let can_follow = self.writer.has_attributes && has_room;
                 match (loose_link(&self.tops, &item), target) {
                     (Some(_), Some(target)) if Path::new(&target).starts_with(top) => {}
                     (Some(gap), Some(target))
-                        if can_follow && !Path::new(top).starts_with(&target) =>
+                        if has_room && !Path::new(top).starts_with(&target) =>
                     {
                         self.empty
                             .retain(|top| !Path::new(&item.path).starts_with(top));

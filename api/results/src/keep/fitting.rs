@@ -26,7 +26,7 @@ impl Results {
     ) -> Result<Vec<Vec<String>>, ReadError> {
         let wanted = &kept.request.paths;
         // A copy of version 3 does not say which paths it has.
-        let is_known = self.has_attributes() && kept.copy.is_some() == kept.recipe().is_some();
+        let is_known = kept.copy.is_some() == kept.recipe().is_some();
         if wanted.len() < 2 || !is_known {
             return Ok(Vec::new());
         }

@@ -210,9 +210,6 @@ impl Results {
         file: &FileRef,
         mut unread: Vec<String>,
     ) -> Result<Option<String>, ReadError> {
-        if !self.has_attributes() {
-            return Ok(None);
-        }
         let mut known = BTreeSet::from_iter(unread.clone());
         while let Some(path) = unread.pop() {
             let query = RecordQuery {
@@ -293,7 +290,7 @@ impl Results {
     /// Records that the nodes of a kept job can no longer answer for its copy.
     pub(super) async fn record_trim(&self, job: JobId, trimmed: Trimmed) -> Result<(), ReadError> {
         let state = self.log.state();
-        if let Some(kept) = state.kept_job(job).filter(|_| self.has_attributes()) {
+        if let Some(kept) = state.kept_job(job) {
             let change = ChangeResults {
                 user: kept.owner.clone(),
                 job,

@@ -111,10 +111,7 @@ impl Results {
             .recoveries
             .iter()
             .any(|recovery| job.0 < recovery.skipped_jobs.start);
-        if !predates_recovery
-            || !self.has_attributes()
-            || !state.may_adopt(job, LogIndex(fence.index.0 - 1))
-        {
+        if !predates_recovery || !state.may_adopt(job, LogIndex(fence.index.0 - 1)) {
             return Ok(());
         }
         let copies = bucket

@@ -39,8 +39,6 @@ pub(super) struct CopyWriter {
     results: Results,
     pub(super) place: Place,
     location: CopyLocation,
-    /// False while the cluster has heads that read only copies of version 3.
-    pub(super) has_attributes: bool,
     room: u64,
     /// What the blobs so far count against the quota.
     pub(super) usage: u64,
@@ -83,7 +81,6 @@ impl CopyWriter {
                 copy: location.id,
             },
             location,
-            has_attributes: results.has_attributes(),
             room,
             usage: 0,
             held_pages: None,
@@ -126,7 +123,7 @@ impl CopyWriter {
                 content.split_at(content.len().min(DATA_BLOB_BYTES - self.data.len()));
             self.data.extend_from_slice(now);
             let written = self.data_end() - file.start;
-            if self.has_attributes && (written == file.size || self.data.len() == DATA_BLOB_BYTES) {
+            if written == file.size || self.data.len() == DATA_BLOB_BYTES {
                 let before = self
                     .data
                     .len()

@@ -410,7 +410,6 @@ impl Reader {
         if let Some(kept) = state.kept_job(attempt.id.task.job)
             && kept.recipe().is_none()
             && !self.request.query.logs.is_empty()
-            && self.results.has_attributes()
         {
             logs_kept_at = kept.copy.as_ref().map(|copy| copy.at);
         }

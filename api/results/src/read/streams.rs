@@ -34,8 +34,7 @@ impl Results {
         file: FileRef,
         query: RecordQuery,
     ) -> Result<NodeItems, ReadError> {
-        let version = self.log.state().meta().version;
-        Box::pin(NodeItems::open(&*self.nodes, version, file, query)).await
+        Box::pin(NodeItems::open(&*self.nodes, file, query)).await
     }
 }
 

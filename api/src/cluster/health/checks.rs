@@ -297,12 +297,10 @@ fn uploads_missing(seen: &Observed) -> Option<Problem> {
 }
 
 fn uploads_lost(seen: &Observed) -> Option<Problem> {
-    // From version 4 on, kept results have their own checks.
+    // Kept results have their own checks.
     let lost = || {
         let all = seen.state.uploads().recently_lost(seen.now);
-        all.filter(|(_, upload)| {
-            upload.content != Content::Results || seen.state.meta().version < 4
-        })
+        all.filter(|(_, upload)| upload.content != Content::Results)
     };
     let owners = BTreeSet::from_iter(lost().map(|(user, _)| user.0.as_str()));
     let owners = first_of(&Vec::from_iter(owners))?;

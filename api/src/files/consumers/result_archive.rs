@@ -221,7 +221,7 @@ impl ResultRequest {
             has_top: false,
             has_result: false,
         };
-        archive.fill(reader, snapshot.data.meta().version).await?;
+        archive.fill(reader).await?;
         Ok(ResultPart::Complete)
     }
 }
@@ -452,7 +452,7 @@ impl Task {
 
 impl Archive<'_> {
     /// Sends the results that a reader has, and then the notes about them.
-    async fn fill(mut self, reader: TaskReader<'_>, version: u8) -> Result<(), Error> {
+    async fn fill(mut self, reader: TaskReader<'_>) -> Result<(), Error> {
         let query = RecordQuery {
             extent: if self.is_list() {
                 Extent::Names
@@ -465,7 +465,7 @@ impl Archive<'_> {
             ..RecordQuery::default()
         };
         reader.send(self.from.clone(), query, &mut self).await?;
-        self.finish(version).await
+        self.finish().await
     }
 
     fn is_list(&self) -> bool {
@@ -622,7 +622,7 @@ impl Archive<'_> {
         }
     }
 
-    async fn finish(mut self, version: u8) -> Result<(), Error> {
+    async fn finish(mut self) -> Result<(), Error> {
         self.end_task().await?;
         // The list has shown that the tasks together have a result.
         self.has_result |= matches!(self.selection, Some(ResultSelection::Tasks(_)));
@@ -640,11 +640,8 @@ impl Archive<'_> {
             ));
         }
         self.send_top(Path::new(&self.input.to)).await;
-        // Nodes of earlier releases know no notes.
-        if version >= 4 {
-            for line in self.notes.lines() {
-                self.send(ResultPart::Note(line)).await;
-            }
+        for line in self.notes.lines() {
+            self.send(ResultPart::Note(line)).await;
         }
         if self.is_list() {
             return Ok(());

@@ -10,8 +10,6 @@ use results::{Item, Kind};
 use tokio::time::{Duration, Instant};
 
 use super::records::Output;
-use crate::service::caller::Caller;
-use crate::service::error::Error;
 
 /// A file up to this size is shorter than its checksum in JSON.
 const TINY_FILE_BYTES_MAX: u64 = 100;
@@ -29,25 +27,13 @@ pub(in crate::files) struct Checksums {
 }
 
 impl Checksums {
-    /// Fails until all nodes have a release with checksums. A client that gets them can therefore
-    /// resume at any head, and continue an upload on any node.
-    pub(in crate::files) fn new(
-        caller: &Caller,
-        checksums_after: Option<u64>,
-    ) -> Result<Checksums, Error> {
-        if checksums_after.is_some() && caller.service.state().meta().version < 4 {
-            return Err(Error::invalid(
-                "checksums_after",
-                "needs cluster version 4",
-                "omit it, or ask an administrator to complete the upgrade",
-            ));
-        }
-        Ok(Checksums {
+    pub(in crate::files) fn new(checksums_after: Option<u64>) -> Checksums {
+        Checksums {
             allowance: checksums_after,
             is_first_file: true,
             sends_current: None,
             flushed_at: Instant::now(),
-        })
+        }
     }
 
     pub(in crate::files) async fn write(&mut self, output: &mut Output, item: Item) {

@@ -94,17 +94,6 @@ impl Output {
     }
 }
 
-/// Fails while some nodes run a release that cannot send records.
-pub(in crate::files) fn require_version(caller: &Caller) -> Result<(), Error> {
-    if caller.service.state().meta().version < 2 {
-        return Err(Error::conflict(
-            "this needs cluster version 2",
-            "ask an administrator to complete the upgrade",
-        ));
-    }
-    Ok(())
-}
-
 pub(in crate::files) fn of_kind(kind: FileRecordKind) -> FileRecord {
     FileRecord {
         kind,

@@ -22,7 +22,7 @@ use crate::files::changes::{limit_rate, record_response};
 use crate::files::download::OpenFile;
 use crate::files::stream::from_node;
 use crate::files::tasks::checksums::Checksums;
-use crate::files::tasks::records::{Output, failure, require_version};
+use crate::files::tasks::records::{Output, failure};
 use crate::files::{Access, FileNode, FileTarget, entry_to_api, node_error};
 use crate::front_end::extract::{Json, PathName, Query};
 use crate::limits::PAGE_MAX;
@@ -85,7 +85,7 @@ pub(crate) async fn read_volume_files(
     Query(query): Query<VolumeFilesQuery>,
 ) -> Result<Response, Error> {
     let target = find(&caller, &name, &query, Access::Read).await?;
-    let mut checksums = Checksums::new(&caller, query.checksums_after)?;
+    let mut checksums = Checksums::new(query.checksums_after);
     let resume = query.from_path.map(|path| Position {
         path,
         offset: query.from_offset.unwrap_or(0),
@@ -198,7 +198,6 @@ pub(in crate::files) async fn find(
     let permit = caller.stream_permit()?;
     let state = caller.service.linearizable_snapshot().await?.data;
     let root = root(caller, &state, name, query.project.as_deref(), access)?;
-    require_version(caller)?;
     let (mut state, deadline) = (state, Instant::now() + COMPARISON_TIMEOUT);
     while is_being_compared(&state, name, query.node.as_deref()) && Instant::now() < deadline {
         sleep(COMPARISON_INTERVAL).await;

@@ -2,7 +2,7 @@
 
 use api::backend::sessions::{Input, Output};
 use api_types::sessions::{EndReason, SessionEnd};
-use model::{Command, JobId};
+use model::JobId;
 use tokio::sync::mpsc;
 
 use super::TestServer;
@@ -33,7 +33,6 @@ impl Fixture {
     async fn run_with(isolates_cookies: bool, test: fn(Fixture)) {
         let server = TestServer::new().await;
         let head = &server.head;
-        head.apply(Command::SetClusterVersion(3)).await;
         let policy = serde_json::json!({
             "url": "https://hpc.lab",
             "app_domain": "apps.lab",

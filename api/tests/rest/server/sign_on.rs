@@ -334,12 +334,10 @@ async fn account_that_only_the_directory_has_needs_its_mail_address_or_password(
 }
 
 #[tokio::test]
-async fn verifying_accounts_needs_a_directory_and_version_3() {
-    for (version, directory, cause) in [(2, Some("site"), "version 3"), (3, None, "`directory`")] {
-        let site = Site::new(version, directory).await;
-        let problem = site.verify_accounts(directory).await.expect(422);
-        assert!(problem.to_string().contains(cause), "{problem}");
-    }
+async fn verifying_accounts_needs_a_directory() {
+    let site = Site::new(4, None).await;
+    let problem = site.verify_accounts(None).await.expect(422);
+    assert!(problem.to_string().contains("`directory`"), "{problem}");
 }
 
 #[tokio::test]

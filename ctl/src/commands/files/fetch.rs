@@ -99,9 +99,9 @@ impl Source<'_> {
         };
         let route = format!("/jobs/{}/tasks/files", self.job);
         let mut stream = match RecordStream::open(self.client, route, &query).await {
-            Ok(stream) if stream.has_checksums() => stream,
+            Ok(stream) => stream,
             Err(error) if is_temporary(&error) => return Err(error),
-            Ok(_) | Err(_) => return Ok(None),
+            Err(_) => return Ok(None),
         };
         let (task, _) = stream.next().await?.unwrap_or_default();
         if task.task.is_some() && self.job.task.is_none() {

@@ -26,8 +26,6 @@ use crate::error::{CliError, ErrorKind};
 const NICE_DEFAULT: i64 = 100;
 const NO_HOST_NETWORK: &str = "warning: without the network `host`, srun works, but MPI and other \
     programs cannot connect the nodes: ask your administrators for it";
-/// Slurm's default for `--signal` without `@SECONDS`.
-const SIGNAL_SECONDS_DEFAULT: u64 = 60;
 /// The annotation with the notices about a submission, one on each line.
 const NOTICES_ANNOTATION: &str = "slurm.notices";
 /// The annotation with the path of the script, by which scripts find their folder.
@@ -134,33 +132,6 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Slurm accepts `--signal` without a time limit, and tools always pass it. A cluster before
-    /// version 3 does not.
-    async fn set_signal(&mut self) -> Result<(), CliError> {
-        let Some(signal) = self.options.get("signal") else {
-            return Ok(());
-        };
-        if self.context.me.cluster_version >= Some(3) {
-            self.request.signal = Some(signal.into());
-            return Ok(());
-        }
-        let mut limit = self.request.time_limit_seconds;
-        if limit.is_none() {
-            let name = percent_encode(self.request.queue.as_deref().unwrap_or(DEFAULT_QUEUE));
-            let queue: Queue = self.context.get(&format!("/queues/{name}")).await?;
-            limit = (queue.spec.default_time_limit_seconds).or(queue.spec.max_time_limit_seconds);
-        }
-        let before = signal.split_once('@').and_then(|it| it.1.parse().ok());
-        match limit {
-            Some(limit) if limit > before.unwrap_or(SIGNAL_SECONDS_DEFAULT) => {
-                self.request.signal = Some(signal.into());
-            }
-            Some(_) => self.notice("ignored, because it would be due at the start: --signal"),
-            None => {}
-        }
-        Ok(())
-    }
-
     /// The absolute path for the value of `--input`, `--output` or `--error`. Mounts its volume.
     pub(super) fn file(&mut self, option: &str, path: &str) -> Result<String, CliError> {
         let path = absolute(&self.dir, path);
@@ -215,7 +186,9 @@ impl<'a> Draft<'a> {
         for notice in notices {
             self.notice(&notice);
         }
-        self.set_signal().await?;
+        if let Some(signal) = self.options.get("signal") {
+            self.request.signal = Some(signal.into());
+        }
         Ok(self.request)
     }
 }

@@ -37,11 +37,7 @@ struct Candidate<'a> {
 
 impl VolumeCopy<'_> {
     /// Finds what the volume has. Files that an earlier round has found are not read again.
-    /// `None` for a cluster before version 4.
-    pub(super) async fn compare(
-        &self,
-        earlier: &Resumptions,
-    ) -> Result<Option<Resumptions>, CliError> {
+    pub(super) async fn compare(&self, earlier: &Resumptions) -> Result<Resumptions, CliError> {
         let top = unescape(self.query.path.as_deref().unwrap_or_default());
         let mut resumptions = Resumptions::new();
         let mut candidates = BTreeMap::new();
@@ -73,11 +69,8 @@ impl VolumeCopy<'_> {
             ..self.query.clone()
         };
         let stream = RecordStream::open(self.client, self.route.clone(), &query).await?;
-        if !stream.has_checksums() {
-            return Ok(None);
-        }
         self.read(stream, candidates, &mut resumptions).await?;
-        Ok(Some(resumptions))
+        Ok(resumptions)
     }
 
     /// Records and candidates have the same order.

@@ -71,9 +71,7 @@ impl DockerRuntime {
 impl WarmContainers {
     /// See [`crate::Runtime::can_prepare`]. A task that waits for a container would get it first.
     pub(in crate::docker) fn can_prepare(&self, front: AttemptId) -> bool {
-        self.sandboxes.shims().has_slots()
-            && self.queue.try_lock().is_ok()
-            && self.state().in_use.keys().any(|key| key.attempt == front)
+        self.queue.try_lock().is_ok() && self.state().in_use.keys().any(|key| key.attempt == front)
     }
 
     /// See [`crate::Runtime::hand_over`].

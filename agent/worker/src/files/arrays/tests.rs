@@ -53,7 +53,6 @@ fn storage(root: &tempfile::TempDir) -> AttemptDirs {
         storage.arrays.join(&assignment(0), IDS).is_none(),
         "it could be downgraded"
     );
-    storage.arrays.set_cluster_version(2);
     storage
 }
 

@@ -30,8 +30,7 @@ impl AttemptDirs {
     /// Evicts layers until the disk has its minimum free, as far as that is possible. Begins with
     /// the one that was not used for the longest time. Blocks.
     pub(crate) fn evict_inputs(&self) {
-        let may_evict = self.layers.may_evict.load(Ordering::Relaxed);
-        if !may_evict || self.is_shared() || self.shortage() == 0 {
+        if self.is_shared() || self.shortage() == 0 {
             return;
         }
         let _evicting = lock(&self.layers.evicting);

@@ -48,7 +48,7 @@ impl AttemptRunner {
         let check = async {
             if matches!(action, Action::CopyOutputs(_)) {
                 // After a reboot, only the heads know which mounts the node should have.
-                watcher.knows_volumes().await;
+                watcher.wait_for_volumes().await;
             } else if matches!(action, Action::FetchInputs | Action::Create) {
                 watcher
                     .check_volumes(assignment)

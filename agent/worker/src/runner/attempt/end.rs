@@ -149,10 +149,7 @@ impl AttemptRunner {
 
     /// Only the sync of a prefetched task covers the files of its array. An epilog may read logs.
     fn recorded_log_bytes_max(&self) -> u64 {
-        if self.assignment.chain().is_none()
-            || self.has_later_stages()
-            || self.shared.cluster_version.load(Ordering::Relaxed) < 3
-        {
+        if self.assignment.chain().is_none() || self.has_later_stages() {
             return 0;
         }
         let spec = &self.assignment.spec;
@@ -170,14 +167,7 @@ impl AttemptRunner {
         if let Some(started) = &mut report.start_info {
             started.pin = started.pin.take().or(self.pins.found.clone());
         }
-        // Until then, the node can be downgraded to a release that could not read its database.
-        if self.shared.cluster_version.load(Ordering::Relaxed) < 3 {
-            report.usage.gpu_percent = None;
-            // Only version 3 has pins, but a restarted node does not know the version yet.
-            report
-                .not_started
-                .take_if(|cause| *cause != model::jobs::assignment::NotStarted::LacksImage);
-        } else if self.exit.outputs_copied.is_some()
+        if self.exit.outputs_copied.is_some()
             && self.assignment.spec.staging.is_some()
             && !self.assignment.spec.attachments().is_build
         {

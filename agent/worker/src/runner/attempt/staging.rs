@@ -152,7 +152,6 @@ impl AttemptRunner {
             .await
             .then(|| AttemptMeta::of(&self.assignment, self.shared.options.default_ids));
         let calls = self.shared.options.calls.clone();
-        let shares_copies = self.shares_copies();
         let can_mount = self.can_mount_results();
         let started = Instant::now();
         let fetched = self.transfer(limit, move |transfer| {
@@ -161,7 +160,6 @@ impl AttemptRunner {
                 calls: calls.as_deref(),
                 storage: &storage,
                 layer_owner: owner.as_ref(),
-                shares_copies,
                 can_mount,
             };
             let (notes, digest) = transfer.fetch_inputs(&secrets, &node, &mut quota)?;
@@ -246,15 +244,11 @@ impl AttemptRunner {
         }
     }
 
-    fn shares_copies(&self) -> bool {
-        self.shared.cluster_version.load(Ordering::Relaxed) >= 4
-    }
-
     /// False if the attempt gets its own copy of its uploads and results. ADR 58 has the reasons.
     async fn has_input_layer(&self) -> bool {
         let (shared, spec) = (&self.shared, &self.assignment.spec);
         let takes_results = !spec.attachments().lineage().inputs.is_empty();
-        if spec.attachments().files.is_empty() && !(takes_results && self.shares_copies()) {
+        if spec.attachments().files.is_empty() && !takes_results {
             return false;
         }
         // A layer has the one list of uploads for all its tasks.
@@ -274,7 +268,6 @@ impl AttemptRunner {
         if spec.run_as_root
             || has_quota && self.assignment.array.is_none()
             || !layers.is_local(&self.attempt_dir.dir)
-            || shared.cluster_version.load(Ordering::Relaxed) < 3
         {
             return false;
         }

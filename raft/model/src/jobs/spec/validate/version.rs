@@ -40,7 +40,7 @@ impl JobSpec {
     }
 
     /// The first field with a value that version 1 rejects.
-    pub fn field_beyond_version_1(&self) -> Option<&'static str> {
+    fn field_beyond_version_1(&self) -> Option<&'static str> {
         let (Program::Script { args, .. } | Program::Exec(args)) = &self.program;
         let is_long = |words: &[String]| words.len() > WORDS_MAX;
         let is_script = matches!(self.program, Program::Script { .. });
