@@ -114,7 +114,7 @@ build_program() (
     log "$1: compiling with $(rustc --version)"
     export CARGO_ZIGBUILD_PYTHON_PATH=$tools/bin/python
     "$tools/bin/cargo-zigbuild" rustc --locked --profile "$profile" --target "$zig_target" \
-        --package ctl --bin goctl "${options[@]}" -- "${link_options[@]/#/-Clink-arg=}"
+        --package goctl --bin goctl "${options[@]}" -- "${link_options[@]/#/-Clink-arg=}"
     install "$CARGO_TARGET_DIR/$triple/$profile_dir/$program" "$2"
 )
 

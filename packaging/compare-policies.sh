@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 source packaging/env.sh
 
 if [ -z "${GOCTL:-}" ]; then
-    cargo build --locked --release -p ctl
+    cargo build --locked --release -p goctl
     GOCTL=$CARGO_TARGET_DIR/release/goctl
 fi
 traces=$GODOCKER_CACHE/traces

@@ -207,7 +207,7 @@ else
     packaging/rocksdb.sh
     source packaging/env.sh
     # Not the workspace: its tests enable the mock runtime.
-    cargo build --locked --profile dist --package agent --package ctl --bins
+    cargo build --locked --profile dist --package agent --package goctl --bins
     bin_dir=$CARGO_TARGET_DIR/dist
     deb_compression=(-Zxz) rpm_compression=w19.zstdio gzip_level=-9
 fi

@@ -11,7 +11,6 @@ pub(crate) mod logins;
 pub(crate) mod pages;
 pub(crate) mod pool;
 pub(crate) mod rate;
-pub(crate) mod requests;
 pub(crate) mod sign_ons;
 
 use std::collections::HashMap;
@@ -46,10 +45,10 @@ pub(crate) struct Admission {
     pub(crate) sessions: Pool,
     pub(crate) app_requests: Pool,
     pub(crate) sign_ons: SignOnLimit,
-    short_reads: Pool,
-    short_changes: Pool,
+    pub(crate) short_reads: Pool,
+    pub(crate) short_changes: Pool,
     pub(crate) request_kib: Pool,
-    response_kib: Pool,
+    pub(crate) response_kib: Pool,
     pub(crate) pages: PageMemory,
     /// Streams and long polls, including file transfers.
     pub(crate) streams: Pool,

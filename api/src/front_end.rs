@@ -10,8 +10,8 @@ use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::routing::MethodRouter;
 use model::users::{Role, Scope};
 
-use crate::admission::{connections, requests};
 use crate::app::AppState;
+use crate::request_limits;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
@@ -32,13 +32,13 @@ pub(crate) struct Guard<'a> {
 impl Guard<'_> {
     /// Guards an operation that responds immediately.
     pub(crate) fn short(self, operation: MethodRouter<AppState>) -> MethodRouter<AppState> {
-        let limit = from_fn(requests::short);
+        let limit = from_fn(request_limits::short);
         self.authorize(operation.route_layer(limit))
     }
 
     /// Guards an operation that waits for a node. It must not read a request body.
     pub(crate) fn long_running(self, operation: MethodRouter<AppState>) -> MethodRouter<AppState> {
-        let limit = from_fn(requests::long_running);
+        let limit = from_fn(request_limits::long_running);
         self.authorize(operation.route_layer(limit))
     }
 
@@ -51,7 +51,7 @@ impl Guard<'_> {
         let authenticate = from_fn_with_state(app.service.clone(), auth::bearer_or_basic);
         // The layer added last runs first: unauthenticated requests take no permit.
         operation
-            .route_layer(from_fn(connections::count_user))
+            .route_layer(from_fn(request_limits::count_user))
             .route_layer(from_fn(authorize))
             .route_layer(authenticate)
     }

@@ -22,10 +22,10 @@ use model::users::{Role, Scope};
 use model::{JobId, JobRef};
 use serde_json::{Value, json};
 
-use crate::admission::requests::read_first;
 use crate::app::AppState;
 use crate::front_end::Guard;
 use crate::front_end::error::ApiError;
+use crate::request_limits::read_first;
 use crate::service::error::{Code, Error};
 
 /// Clients send the second prefix if the URL of the server ends in a slash.

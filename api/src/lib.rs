@@ -36,6 +36,7 @@ mod front_end;
 mod job_server;
 mod metrics;
 mod peer;
+mod request_limits;
 mod request_log;
 mod router;
 mod server;

@@ -8,6 +8,7 @@ use axum::http::request::Parts;
 use axum::http::{Extensions, Method, Uri};
 use model::id::AttemptRef;
 
+use crate::admission::pages::{PageMemory, PageMemoryFull, PagePermit};
 use crate::admission::pool::Client;
 use crate::limits::PATH_CHARS_MAX;
 use crate::service::caller::{Caller, RequestInfo};
@@ -22,6 +23,13 @@ pub struct JobPeer {
     pub attempt: AttemptRef,
     /// The address of that node.
     pub address: SocketAddr,
+}
+
+impl PageMemory {
+    /// Admits a request without a session, which counts against the address in its extensions.
+    pub fn admit_anonymous(&self, extensions: &Extensions) -> Result<PagePermit, PageMemoryFull> {
+        self.admit_address(&client(extensions))
+    }
 }
 
 /// The client that a request counts against: its user, or without a token its address.

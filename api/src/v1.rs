@@ -14,7 +14,6 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::openapi::Access;
-use crate::admission::{connections, requests};
 use crate::analyses::{self, corrections, runs};
 use crate::app::AppState;
 use crate::apps::{access, definitions};
@@ -30,6 +29,7 @@ use crate::metrics;
 use crate::nodes::{self, join_tokens};
 use crate::notifications::events;
 use crate::projects::{self, queues, quota};
+use crate::request_limits;
 use crate::scheduling::{preview, priority, reservations, why};
 use crate::sessions::websocket;
 use crate::shared_route::shared;
@@ -48,9 +48,9 @@ pub fn openapi_text() -> String {
 
 /// All routes, with their authentication and limits.
 pub(crate) fn routes(app: &AppState) -> Router<AppState> {
-    let short_limit = from_fn(requests::short);
-    let long_running_limit = from_fn(requests::long_running);
-    let login = login_routes().route_layer(from_fn(requests::read_first));
+    let short_limit = from_fn(request_limits::short);
+    let long_running_limit = from_fn(request_limits::long_running);
+    let login = login_routes().route_layer(from_fn(request_limits::read_first));
     let short = short_routes().route_layer(short_limit.clone());
     let long_running = long_running_routes().route_layer(long_running_limit);
     let private = require_auth(app, short.merge(long_running));
@@ -61,8 +61,8 @@ pub(crate) fn routes(app: &AppState) -> Router<AppState> {
     let unversioned = require_auth(app, unversioned).merge(probe_routes());
     let views = Router::new()
         .route(views::ROUTE, axum::routing::get(views::read))
-        .route_layer(from_fn(requests::long_running))
-        .route_layer(from_fn(connections::count_user))
+        .route_layer(from_fn(request_limits::long_running))
+        .route_layer(from_fn(request_limits::count_user))
         .route_layer(from_fn_with_state(app.service.clone(), views::authenticate));
     routes.merge(Router::from(unversioned)).merge(views)
 }
@@ -74,7 +74,7 @@ fn require_auth(app: &AppState, routes: OpenApiRouter<AppState>) -> OpenApiRoute
         from_fn_with_state(app.service.clone(), auth::bearer),
         from_fn(authz::authorize),
         from_fn_with_state(app.service.clone(), conditional::conditional),
-        from_fn(connections::count_user),
+        from_fn(request_limits::count_user),
     )))
 }
 

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 
 use api_types::files::record::FileRecord;
 use bytes::Bytes;
-use checksum::Sha256;
+use checksum::{Sha256, SizeAndTime};
 
 /// A larger file is hashed on a thread of its own.
 const INLINE_BYTES_MAX: u64 = 4 << 20;
@@ -77,7 +77,6 @@ pub(crate) fn read_if_equal(mut file: &File, record: &FileRecord, content: &[u8]
 
 /// True if both are sections of one file, which has not changed between them.
 pub(crate) fn is_same_version(one: &FileRecord, other: &FileRecord) -> bool {
-    one.path == other.path
-        && one.size_bytes == other.size_bytes
-        && one.modified_ms == other.modified_ms
+    let of = |record: &FileRecord| SizeAndTime::of_record(record.size_bytes, record.modified_ms);
+    one.path == other.path && of(one).matches(of(other))
 }

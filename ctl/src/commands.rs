@@ -19,21 +19,25 @@ pub mod context;
 
 pub mod about;
 mod python;
-pub mod slurm;
 
 use crate::args::Command;
 use crate::error::CliError;
 use crate::session::Session;
 
+/// Runs one of Slurm's commands, whose package builds on this one.
+pub trait Slurm: AsyncFnOnce(&Session, &[String]) -> Result<u8, CliError> {}
+
+impl<T: AsyncFnOnce(&Session, &[String]) -> Result<u8, CliError>> Slurm for T {}
+
 /// Runs a command and returns the exit code.
 ///
 /// # Errors
 /// Returns the error of the command.
-pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
+pub async fn run(session: &Session, command: Command, slurm: impl Slurm) -> Result<u8, CliError> {
     let result = match command {
         Command::Submit(args) => return Box::pin(jobs::submit::submit(session, args)).await,
         Command::Run(args) => return Box::pin(jobs::submit::run(session, args)).await,
-        Command::Slurm(args) => return Box::pin(slurm::run(session, &args.words)).await,
+        Command::Slurm(args) => return Box::pin(slurm(session, &args.words)).await,
         Command::Wait(args) => {
             return Box::pin(jobs::submit::wait_and_download(session, &args)).await;
         }

@@ -41,14 +41,13 @@ use session::Session;
 
 pub use args::command;
 
-/// Runs `goctl` with the arguments of this process.
-pub fn main() -> ExitCode {
+/// Runs `goctl` with these arguments. `slurm` gets the words after `goctl slurm`.
+pub fn main(args_os: &[OsString], slurm: impl commands::Slurm) -> ExitCode {
     let environment = Environment::from_process();
-    let args_os: Vec<OsString> = commands::slurm::as_subcommand(std::env::args_os().collect());
-    let mut cli = match args::parse(&args_os) {
+    let mut cli = match args::parse(args_os) {
         Ok(cli) => cli,
         Err(error) => {
-            return ExitCode::from(args::report_usage_error(&error, &args_os, &environment));
+            return ExitCode::from(args::report_usage_error(&error, args_os, &environment));
         }
     };
     if let Err(error) = cli.global.apply_environment(&environment) {
@@ -75,7 +74,7 @@ pub fn main() -> ExitCode {
         .build()
         .map_err(CliError::from)
         .and_then(|runtime| {
-            let result = runtime.block_on(commands::run(&session, cli.command));
+            let result = runtime.block_on(commands::run(&session, cli.command, slurm));
             runtime.block_on(session.replace_retired_ca());
             runtime.shutdown_timeout(limits::SHUTDOWN_TIMEOUT);
             result

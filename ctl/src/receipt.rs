@@ -9,9 +9,8 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
-use checksum::Sha256;
+use checksum::{Sha256, SizeAndTime};
 use notation::result_paths::unescape;
 use serde::{Deserialize, Serialize};
 
@@ -209,11 +208,11 @@ impl TaskEntry {
 impl FileEntry {
     /// True if the file at `path` is as it was downloaded. Trusts an equal size and time.
     pub(crate) fn is_unchanged(&self, path: &Path) -> bool {
-        let time = UNIX_EPOCH.checked_add(Duration::from_millis(self.modified_ms));
+        let known = SizeAndTime::of_record(self.size_bytes, self.modified_ms);
         path.symlink_metadata().is_ok_and(|now| match &self.sha256 {
             None => now.is_dir(),
             Some(_) if now.is_file() && now.len() != self.size_bytes => false,
-            Some(_) if now.is_file() && now.modified().ok() == time => true,
+            Some(_) if now.is_file() && known.matches(&now) => true,
             Some(digest) => sha256_of(path).is_ok_and(|now| now == *digest),
         })
     }

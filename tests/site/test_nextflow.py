@@ -8,7 +8,7 @@ import pytest
 from hosts import RUNTIMES, Cluster
 from nextflow import Nextflow
 
-CHECK_MEMORY = Path(__file__).parents[2] / "ctl/src/commands/slurm/nextflow_memory.sh"
+CHECK_MEMORY = Path(__file__).parents[2] / "ctl/slurm/src/nextflow_memory.sh"
 # The kernel kills `sort`, and the pipe succeeds.
 SORT = "head -c 200m /dev/zero | sort | wc -c"
 KILLED = "a process of this task was killed for lack of memory"

@@ -68,11 +68,14 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 31] = [
     (&["clap"], &["ctl", "notation", "agent"]),
     (&["clap_complete", "clap_mangen"], &["ctl", "agent"]),
     (&["rpassword"], &["ctl"]),
-    (&["shlex", "yaml_serde"], &["ctl", "api", "notation", "web"]),
+    (
+        &["shlex", "yaml_serde"],
+        &["ctl", "slurm", "api", "notation", "web"],
+    ),
     // In `head` for InfluxDB and webhooks, in `worker` for the inputs of jobs.
     (
         &["reqwest"],
-        &["head", "worker", "identity", "ctl", "tests"],
+        &["head", "worker", "identity", "ctl", "slurm", "tests"],
     ),
     (&["lettre", "mail-builder"], &["head"]),
     (&["plotters"], &["lab"]),
@@ -89,7 +92,23 @@ const FOR_TESTS: [(&str, &[&str]); 5] = [
     ("corrections", &["results"]),
     ("safepath", &["flate2", "zip"]),
     ("worker", &["anyhow", "results", "simulation"]),
-    ("ctl", &["api", "model", "axum", "axum-server", "tower"]),
+    (
+        "goctl",
+        &[
+            "api",
+            "api-types",
+            "model",
+            "notation",
+            "proxy",
+            "axum",
+            "axum-server",
+            "clap",
+            "rustix",
+            "rustls",
+            "shlex",
+            "tower",
+        ],
+    ),
     ("notation", &["utoipa"]),
 ];
 /// Packages without I/O, clocks and randomness.

@@ -17,9 +17,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use axum::extract::Request;
-use axum::http::header;
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use axum_server::accept::Accept;
 use futures_util::FutureExt;
 use tokio::io::Interest;
@@ -35,7 +32,6 @@ use crate::limits::{
     ANONYMOUS_CONNECTION_AGE_MIN, ANONYMOUS_CONNECTIONS_MAX, ANONYMOUS_CONNECTIONS_PER_ADDRESS_MAX,
     CONNECTION_INTERVAL, CONNECTIONS_BURST, UNFINISHED_REQUESTS_MAX,
 };
-use crate::service::caller::Caller;
 use crate::service::error::Error;
 use crate::write_timeout::WriteTimeout;
 
@@ -159,12 +155,15 @@ impl Connection {
     ///
     /// # Errors
     /// "Too many requests" if the user has too many connections.
-    pub(crate) fn set_user(&self, caller: &Caller) -> Result<(), Error> {
+    pub(crate) fn set_user(
+        &self,
+        admit: impl FnOnce(&Pool) -> Result<Permit, Error>,
+    ) -> Result<(), Error> {
         let mut user = self.0.user.lock().unwrap_or_else(PoisonError::into_inner);
         if user.is_some() {
             return Ok(());
         }
-        *user = Some(caller.permit(&self.0.connections.users)?);
+        *user = Some(admit(&self.0.connections.users)?);
         drop(user);
         let anonymous = self.0.connections.lock().open.remove(&self.0.id);
         if let Some(connection) = anonymous {
@@ -190,19 +189,6 @@ impl Connection {
             Error::slow_down(detail, 1)
         })
     }
-}
-
-/// Middleware of authenticated requests that counts their connection against the user. If the user
-/// has too many, the connection is closed after the response.
-pub(crate) async fn count_user(request: Request, next: Next) -> Response {
-    let extensions = request.extensions();
-    if let Some(connection) = extensions.get::<Connection>()
-        && let Some(caller) = extensions.get::<Caller>()
-        && let Err(error) = connection.set_user(caller)
-    {
-        return ([(header::CONNECTION, "close")], error).into_response();
-    }
-    next.run(request).await
 }
 
 impl Drop for ConnectionState {

@@ -4,12 +4,10 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::body::Body;
-use axum::http::Extensions;
 use bytes::Bytes;
 use futures_util::StreamExt;
 
 use super::pool::{Client, Permit, Pool, hold_until_sent};
-use crate::peer;
 
 /// Bytes that each request in progress is charged, in addition to its form.
 const REQUEST_BYTES: usize = 512 << 10;
@@ -62,9 +60,9 @@ impl PageMemory {
         PagePermit::new(pool, &Client::User(name.into()))
     }
 
-    /// Admits a request without a session, which counts against the address in its extensions.
-    pub fn admit_anonymous(&self, extensions: &Extensions) -> Result<PagePermit, PageMemoryFull> {
-        PagePermit::new(&self.addresses, &peer::client(extensions))
+    /// Admits a request without a session, which counts against its address.
+    pub(crate) fn admit_address(&self, client: &Client) -> Result<PagePermit, PageMemoryFull> {
+        PagePermit::new(&self.addresses, client)
     }
 }
 
@@ -124,7 +122,7 @@ mod tests {
     #[test]
     fn response_is_charged_until_it_is_dropped() {
         let memory = PageMemory::new();
-        let permit = memory.admit_anonymous(&Extensions::new()).unwrap();
+        let permit = memory.admit_address(&Client::User("a".into())).unwrap();
         let body = permit.until_sent("page".into()).unwrap();
         assert_eq!(memory.addresses.in_use(), UNSENT_BYTES + 4);
         drop(body);

@@ -203,7 +203,7 @@ impl Gateway {
         request: Request,
     ) -> Result<Reply, Error> {
         if let Some(connection) = request.extensions().get::<Connection>() {
-            connection.set_user(caller)?;
+            connection.set_user(|pool| caller.permit(pool))?;
         }
         let permit = caller.permit(&self.service.admission.app_requests)?;
         let id = target.id;

@@ -30,7 +30,7 @@ use crate::front_end::extract::{JobIdPath, Query};
 use crate::history::audit::{ABORTED, PendingEvent};
 use crate::history::audit_buffer::Outcome;
 use crate::limits::{BODY_CHUNK_TIMEOUT, UPLOAD_BYTES_MAX, UPLOAD_RATE_MIN};
-use crate::admission::requests::content_length;
+use crate::request_limits::content_length;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

@@ -17,9 +17,9 @@ use model::limits::{PART_BYTES_MAX, TEXT_BYTES_MAX, UPLOAD_PARTS_MAX};
 use model::{Command, State};
 use sha2::{Digest as _, Sha256};
 
-use crate::admission::requests::read_body;
 use crate::convert::time;
 use crate::front_end::extract::{Json, PathName};
+use crate::request_limits::read_body;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

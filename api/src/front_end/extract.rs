@@ -11,9 +11,9 @@ use serde::de::DeserializeOwned;
 use serde_json::error::Category;
 
 use super::error::ApiError;
-use crate::admission::requests::read_body;
 use crate::app::AppState;
 use crate::limits::{BODY_BYTES_MAX, ECHO_CHARS_MAX, LARGE_BODY_BYTES};
+use crate::request_limits::read_body;
 use crate::service::blocking;
 use crate::service::error::Error;
 

@@ -227,7 +227,11 @@ impl russh::server::Handler for Handler {
     async fn auth_succeeded(&mut self, session: &mut Session) -> Result<(), Error> {
         let login = self.login.as_deref().ok_or(Error::Inconsistent)?;
         let logged_in = self.client.logged_in.take().ok_or(Error::Inconsistent)?;
-        if let Err(error) = self.client.connection.set_user(&login.caller) {
+        if let Err(error) = self
+            .client
+            .connection
+            .set_user(|pool| login.caller.permit(pool))
+        {
             return session.disconnect(Disconnect::TooManyConnections, &describe(&error), "");
         }
         logged_in.send(login.clone()).map_err(|_| Error::Disconnect)

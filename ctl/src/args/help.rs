@@ -143,6 +143,7 @@ mod tests {
         command.build();
         let known = command
             .get_subcommands()
+            .filter(|sub| sub.get_name() != "python")
             .map(|sub| sub.get_name().to_owned());
         let mut known: Vec<String> = known.collect();
         let mut shown: Vec<&str> = GROUPS

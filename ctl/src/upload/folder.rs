@@ -5,6 +5,7 @@ use std::fs::{self, Metadata};
 use std::path::{Component, Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use checksum::SizeAndTime;
 use walkdir::WalkDir;
 
 use super::messages::{display, unreadable};
@@ -273,7 +274,7 @@ impl Folder {
 
 impl File {
     pub(super) fn is_unchanged(&self, now: &Metadata) -> bool {
-        now.len() == self.size && now.modified().unwrap_or(UNIX_EPOCH) == self.modified
+        SizeAndTime::new(self.size, self.modified).matches(now)
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use api_types::analyses::run::{DIGEST_DIGITS, UploadedFile, base_name, place_of};
 use api_types::limits::PART_BYTES_MAX;
-use checksum::Sha256;
+use checksum::{Sha256, SizeAndTime};
 
 use super::folder::Folder;
 use super::messages::{display, unreadable};
@@ -29,7 +29,7 @@ pub async fn send(
     let mut paths = Vec::new();
     let mut times = Vec::new();
     for (name, path) in files {
-        times.push(modified(path)?);
+        times.push(size_and_time(path)?);
         let digest = digest(path).map_err(unreadable(path))?;
         let place = place_of(&digest, name);
         if places.insert(place.clone()) {
@@ -44,7 +44,7 @@ pub async fn send(
     let folder = Folder::with_names(&paths, &[])?;
     // The archive notices any later change.
     for (path, time) in files.values().zip(times) {
-        if modified(path)? != time {
+        if !size_and_time(path)?.matches(time) {
             let message = format!("{} has changed while it was read", display(path));
             return Err(CliError::usage(message).hint("try again once it is complete"));
         }
@@ -61,9 +61,10 @@ pub async fn send(
     Ok(uploaded)
 }
 
-fn modified(path: &Path) -> Result<std::time::SystemTime, CliError> {
-    let time = path.metadata().and_then(|metadata| metadata.modified());
-    time.map_err(unreadable(path))
+fn size_and_time(path: &Path) -> Result<SizeAndTime, CliError> {
+    Ok(SizeAndTime::from(
+        &path.metadata().map_err(unreadable(path))?,
+    ))
 }
 
 /// See [`UploadedFile::digest`].

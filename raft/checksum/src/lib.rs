@@ -1,8 +1,12 @@
-//! SHA-256 of large data.
+//! SHA-256 of large data, and the comparison of files without it.
 //!
 //! On processors without SHA instructions, `ring` uses vector instructions, and `sha2` does not.
 
+mod size_and_time;
+
 use ring::digest::{Context, SHA256};
+
+pub use size_and_time::SizeAndTime;
 
 /// A digest that is being computed.
 #[derive(Clone)]

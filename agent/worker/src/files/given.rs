@@ -13,6 +13,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 
 use agent_core::attempt_dir::AttemptDir;
+use checksum::SizeAndTime;
 use model::AttemptId;
 use model::files::record::Origin;
 use safepath::{Credentials, PathError, Root, as_user};
@@ -208,7 +209,7 @@ impl Given {
     ) -> Option<bool> {
         let given = layer.open_file(path.strip_prefix("work").ok()?).ok()?.file;
         let old = given.metadata().ok()?;
-        if old.size() != metadata.size() || old.modified().ok() != metadata.modified().ok() {
+        if !SizeAndTime::from(&old).matches(metadata) {
             return Some(false);
         }
         // An overlay copies a file into the job directory before any change, even of its mode. It

@@ -4,8 +4,8 @@ use api_types::files::sheet::{Sheet, SheetOptions};
 use axum::extract::Request;
 use model::limits::PART_BYTES_MAX;
 
-use crate::admission::requests::read_body;
 use crate::front_end::extract::{Json, Query};
+use crate::request_limits::read_body;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

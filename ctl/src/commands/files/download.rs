@@ -19,6 +19,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
 use api_types::jobs::JobRef;
 use bytes::Bytes;
+use checksum::SizeAndTime;
 use notation::result_paths::{place, task_label, unescape};
 
 use self::earlier::Earlier;
@@ -852,7 +853,7 @@ fn file_entry(record: &FileRecord, sha256: String) -> FileEntry {
 }
 
 fn has_size_and_time(local: &Metadata, record: &FileRecord) -> bool {
-    local.len() == record.size_bytes && local.modified().ok() == Some(modified(record))
+    SizeAndTime::new(record.size_bytes, modified(record)).matches(local)
 }
 
 fn modified(record: &FileRecord) -> SystemTime {

@@ -240,7 +240,7 @@ async fn interrupts(client: &Client, id: JobRef) -> CliError {
 }
 
 /// Cancels a job after an interrupt, and returns the error that ends the command.
-pub(crate) async fn cancel(client: &Client, id: JobRef) -> CliError {
+pub async fn cancel(client: &Client, id: JobRef) -> CliError {
     let cancel = Request::new(Method::POST, format!("/jobs/{id}/cancel")).idempotent();
     match client.execute(&cancel).await {
         Ok(()) => CliError::new(ErrorKind::Interrupted, format!("job {id} is stopping")),

@@ -120,7 +120,7 @@ pub async fn report_submitted(session: &Session, client: &Client, id: JobRef) {
 }
 
 /// Cancels a new job if it can never start, and returns the reason.
-pub(crate) async fn cancel_if_unsatisfiable(client: &Client, id: JobRef) -> Option<CliError> {
+pub async fn cancel_if_unsatisfiable(client: &Client, id: JobRef) -> Option<CliError> {
     let lookup = tokio::time::timeout(WARNING_TIMEOUT, resolve::job(client, id));
     let error = unsatisfiable(&lookup.await.ok()?.ok()?)?;
     Some(cancel(client, id, error).await)

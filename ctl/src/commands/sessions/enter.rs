@@ -55,7 +55,7 @@ pub(super) async fn wait_running(
 }
 
 /// Waits until a job runs or has finished.
-pub(crate) async fn until_started(client: &Client, id: JobRef) -> Result<Job, CliError> {
+pub async fn until_started(client: &Client, id: JobRef) -> Result<Job, CliError> {
     let started = tokio::time::Instant::now();
     loop {
         let job = wait::poll_job(client, id, 0).await?;

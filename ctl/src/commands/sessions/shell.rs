@@ -38,7 +38,7 @@ pub async fn shell(session: &Session, args: Shell) -> Result<u8, CliError> {
 }
 
 /// Gives a job a terminal like the local one.
-pub(crate) fn add_terminal(
+pub fn add_terminal(
     session: &Session,
     request: &mut JobRequest,
     detach_timeout_seconds: Option<u64>,
@@ -55,7 +55,7 @@ pub(crate) fn add_terminal(
 }
 
 /// Attaches to a new job once it runs. A signal before that cancels it.
-pub(crate) async fn enter(
+pub async fn enter(
     session: &Session,
     id: JobRef,
     detach_keys: DetachKeys,

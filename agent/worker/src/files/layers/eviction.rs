@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
+use checksum::SizeAndTime;
 use safepath::{Entry, Kind, Root, as_user};
 
 use super::layer::EVICTED_BYTES_MIN;
@@ -137,7 +138,8 @@ fn has_lookalike(work: &Root, layer: &Root) -> bool {
         if own.kind != Kind::File || own.size < EVICTED_BYTES_MIN {
             return Ok(true);
         }
-        let is_alike = |given: Entry| given.size == own.size && given.modified == own.modified;
+        let of = |entry: &Entry| SizeAndTime::new(entry.size, entry.modified);
+        let is_alike = |given: Entry| of(&given).matches(of(own));
         Ok(!layer.metadata(path).is_ok_and(is_alike))
     };
     let distinct = as_user(work.ids(), || all_below(work, "".as_ref(), is_distinct));

@@ -2,7 +2,6 @@
 //! the directory and removes the container.
 
 use std::fs::File;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
 use agent_core::clock;

@@ -17,8 +17,8 @@ use crate::output::progress::Progress;
 use crate::output::{format, print_stderr};
 use crate::session::Session;
 
-/// Returns false, and prints nothing, if the tasks must be read one by one: a cluster that is not
-/// upgraded has no such stream, and other errors are explained better there.
+/// Returns false, and prints nothing, if the tasks must be read one by one, which explains an
+/// error better.
 pub(super) async fn print(
     session: &Session,
     job: u64,
