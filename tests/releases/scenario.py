@@ -182,7 +182,7 @@ def with_whole_specs(value):
 
 def check_job_api(site, old_version):
     """Awaits the newest cluster version. Jobs then reach as much as in the old release."""
-    wait_until(lambda: site.cluster_version() >= 3, "the cluster version is raised")
+    wait_until(lambda: site.cluster_version() >= 5, "the cluster version is raised")
     policy = json.loads(site.goctl("admin", "admin", "policy", "show", "-o", "json"))
     advice = [line["check"] for line in site.api("admin", "GET", "/health").get("advice", [])]
     reach = "goctl template ls >/dev/null 2>&1 && echo full || echo confined"

@@ -82,9 +82,9 @@ def test_data_directories_and_status_file_open(release, data, site, check):
         scenario_2.check_chains(site, data["chains"])
     check()
 
-    # process2 never returns, and holds back the cluster version.
+    # process2 never returns, and holds back the cluster version. Only one before 4 is raised.
     version = load(release / "release.json")["cluster_version"]
-    assert site.cluster_version() == version
+    assert site.cluster_version() == 4
     site.goctl("admin", "admin", "node", "remove", "process2", "--yes")
     scenario.check_job_api(site, version)
     scenario.check_default_memory(site)

@@ -416,8 +416,6 @@ impl Path {
         let text = &self.text;
         match found {
             Fingerprint::Missing => Ok(None),
-            // It only has to exist, and its user may not be allowed to read it.
-            _ if self.usage == Use::Output => Ok(Some(WRITTEN)),
             Fingerprint::Found {
                 outward_link: Some(link),
                 ..

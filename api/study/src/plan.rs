@@ -470,19 +470,20 @@ impl<'a> Pass<'a> {
             return Some(Reason::EditedResults);
         }
         // No plan has looked at the outputs of a row while a pilot left it out.
-        let is_moved = self.has_other_folders(task, old);
         let is_edited = |file: &File| {
             if is_last {
-                (file.is_edited || is_moved) && !is_accepted
+                file.is_edited && !is_accepted
             } else {
-                is_moved || Some(file.changed_at) > self.runs.end(old.place.job)
+                Some(file.changed_at) > self.runs.end(old.place.job)
             }
         };
-        self.outputs(task).find_map(|file| match file.fingerprint {
+        let found = self.outputs(task).find_map(|file| match file.fingerprint {
             None => Some(Reason::Output(file.path.clone())),
             Some(_) if is_edited(file) => Some(Reason::Edited(file.path.clone())),
             Some(_) => None,
-        })
+        });
+        let is_moved = !is_accepted && self.has_other_folders(task, old);
+        found.or(is_moved.then_some(Reason::OtherFolder))
     }
 
     fn is_final(&self, step: &Step) -> bool {

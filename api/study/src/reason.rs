@@ -36,6 +36,8 @@ pub enum Reason {
     Output(String),
     /// Somebody else has written to this output.
     Edited(String),
+    /// Another folder has taken the place of one above its outputs.
+    OtherFolder,
     /// Somebody has edited its results, which no other step takes.
     EditedResults,
 }
@@ -57,6 +59,7 @@ impl fmt::Display for Reason {
             Reason::Lost => write!(out, "its results are gone"),
             Reason::Output(path) => write!(out, "its output {path} is gone"),
             Reason::Edited(path) => write!(out, "its output {path} was edited"),
+            Reason::OtherFolder => write!(out, "a folder above its outputs was replaced"),
             Reason::EditedResults => write!(out, "its results were edited"),
         }
     }

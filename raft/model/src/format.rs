@@ -23,8 +23,8 @@ pub const CLUSTER_VERSION: u8 = versioned::NEWEST;
 /// cluster with an older version serves nobody until its leader has raised that.
 pub const MIXED_VERSION: u8 = 4;
 
-/// What to do about a node before [`MIXED_VERSION`].
-pub const UPGRADE_TOGETHER: &str = "releases before 0.4.0 cannot run beside later ones: stop all \
+/// What to do about a node or a cluster before [`MIXED_VERSION`].
+pub const UPGRADE_TOGETHER: &str = "a cluster before version 4 has no rolling upgrade: stop all \
                                     nodes, upgrade them together, and start them again";
 
 /// The cluster versions that a release supports. The default is those of this release.
@@ -52,14 +52,14 @@ impl ClusterVersions {
     /// Why the release cannot be part of a cluster with this version, and the remedy.
     pub fn incompatibility(self, cluster: u8) -> Option<String> {
         let ClusterVersions { oldest, newest } = self;
-        if newest < MIXED_VERSION {
-            return Some(UPGRADE_TOGETHER.into());
-        }
         if cluster > newest {
             return Some(format!(
                 "the cluster has version {cluster}, and this release supports up to {newest}: \
                  install the release that the heads run"
             ));
+        }
+        if newest < MIXED_VERSION {
+            return Some(UPGRADE_TOGETHER.into());
         }
         (cluster < oldest).then(|| {
             format!(

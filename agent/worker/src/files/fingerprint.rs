@@ -41,7 +41,8 @@ pub(crate) struct Sum {
     /// Of the content of all files, if they were read.
     bytes: Option<u64>,
     size: u64,
-    lacks_stamps: bool,
+    /// True if `bytes` may change although [`Sum::state`] stays.
+    is_volatile: bool,
     pub(crate) changed_at: i64,
     pub(crate) has_entries: bool,
     pub(crate) outward_link: Option<String>,
@@ -113,7 +114,7 @@ impl Sum {
     /// True if each change after this time gives it another [`Sum::state`].
     fn is_settled(&self, time: SystemTime) -> bool {
         let changed_at = Duration::from_nanos(self.changed_at.unsigned_abs());
-        !self.lacks_stamps && SystemTime::UNIX_EPOCH + changed_at + TICK < time
+        !self.is_volatile && SystemTime::UNIX_EPOCH + changed_at + TICK < time
     }
 
     fn with_all(mut self, survey: &mut Survey<'_>, path: &str) -> Result<Sum, PathError> {
@@ -127,7 +128,7 @@ impl Sum {
             self.size = self.size.saturating_add(ENTRY_BYTES);
         }
         self.changed_at = self.changed_at.max(found.changed_at);
-        self.lacks_stamps |= !found.has_stamps;
+        self.is_volatile |= !found.has_stamps;
         match found.kind {
             Kind::File => return self.add_file(found),
             Kind::Link => add_hash(&mut self.names, found, &[b"link", &found.target]),
@@ -163,8 +164,11 @@ impl Sum {
         {
             match found.read()? {
                 Some(content) => add_hash(&mut bytes, found, &[b"bytes", &content]),
-                // No task of this user can read it either.
-                None => add_hash(&mut bytes, found, &[b"denied"]),
+                None => {
+                    // A job of root may read it, and the user may get the right without a ctime.
+                    add_hash(&mut bytes, found, &[b"stamp", stamp.as_flattened()]);
+                    self.is_volatile = true;
+                }
             }
             self.bytes = Some(bytes);
         }

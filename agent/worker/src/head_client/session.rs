@@ -94,14 +94,8 @@ pub(super) async fn run(
         }
     });
     let connection = connection?;
-    if connection.version() < MIXED_VERSION {
-        let reason = format!(
-            "{}: {UPGRADE_TOGETHER}",
-            Refusal::IncompatibleRelease.phrase()
-        );
-        connection.close(&reason);
-        return Err(TransportError::Closed(reason).into());
-    }
+    check_version(connection.version())
+        .inspect_err(|error| connection.close(&error.to_string()))?;
     let stream = connection.open().await?;
     let (mut sender, mut receiver) = (stream.sender, stream.receiver);
     sender.set_priority(SESSION_PRIORITY)?;
@@ -130,6 +124,17 @@ pub(super) async fn run(
         connection.close(&error.to_string());
     }
     result
+}
+
+/// Fails for the version of a head or a cluster with which this release cannot work.
+fn check_version(version: u8) -> Result<(), TransportError> {
+    if version < MIXED_VERSION {
+        let phrase = Refusal::IncompatibleRelease.phrase();
+        return Err(TransportError::Closed(format!(
+            "{phrase}: {UPGRADE_TOGETHER}"
+        )));
+    }
+    Ok(())
 }
 
 impl Session<'_> {
@@ -247,11 +252,11 @@ impl Session<'_> {
         if !self.client.check_term(leader.term).await? {
             return Ok(());
         }
+        let version = ack.cluster_version.unwrap_or(versioned::FIRST);
+        check_version(version)?;
         self.client.update_heads(&ack.heads, true);
         (self.client.cluster_version).send_replace(ack.cluster_version);
-        self.client
-            .runner
-            .set_cluster_version(ack.cluster_version.unwrap_or(MIXED_VERSION));
+        self.client.runner.set_cluster_version(version);
         (self.client.runner.samples().idle_policy)
             .send_replace(Some((ack.idle, ack.app_idle_timeout)));
         let own = self.client.endpoint.certificate().borrow().profile;

@@ -48,12 +48,7 @@ fn assignment(index: u32) -> Assignment {
 }
 
 fn storage(root: &tempfile::TempDir) -> AttemptDirs {
-    let storage = AttemptDirs::new(root.path().into(), ClusterId([7; 16]));
-    assert!(
-        storage.arrays.join(&assignment(0), IDS).is_none(),
-        "it could be downgraded"
-    );
-    storage
+    AttemptDirs::new(root.path().into(), ClusterId([7; 16]))
 }
 
 fn run(storage: &AttemptDirs, index: u32) -> Task {

@@ -89,53 +89,6 @@ fn damaged_copy_changes_no_answer_and_is_repaired() {
     });
 }
 
-#[test]
-fn copy_of_version_3_changes_no_download_and_is_repaired() {
-    run(40, 3, async |mut case| {
-        let before = case
-            .items("", RecordQuery::default(), Audience::User)
-            .await?;
-        case.keep().await?;
-        ensure!(
-            case.store.contents().values().all(|blob| blob[0] != 4),
-            "a blob has version 4"
-        );
-        case.log.apply(model::Command::SetClusterVersion(4));
-        // Unlike the index, the data begins with text.
-        case.store.contents().retain(|_, blob| blob[0] <= 3);
-        let job = case.attempt.id.task.job;
-        for _ in 0..2 {
-            let mut after = case
-                .items("", RecordQuery::default(), Audience::User)
-                .await?;
-            // Version 3 has not stored the time of an empty log.
-            for (new, old) in after.iter_mut().zip(&before) {
-                if let (Kind::File(own), Kind::File(real)) = (&mut new.kind, &old.kind)
-                    && own.size == 0
-                    && new.path.starts_with("std")
-                {
-                    ensure!(own.modified_ms == case.log.state().now().0);
-                    own.modified_ms = real.modified_ms;
-                }
-            }
-            ensure!(
-                after == before,
-                "{:.3000}",
-                format!(
-                    "{:?}",
-                    after.iter().zip(&before).find(|(new, old)| new != old)
-                )
-            );
-            case.head().settle(job).await?;
-        }
-        ensure!(
-            case.log.state().need_for(job).is_none(),
-            "it is not repaired"
-        );
-        Ok(())
-    });
-}
-
 fn run(cases: u64, version: u8, property: impl AsyncFn(Case) -> Result<()> + Sync) {
     for_each_seed("worker", cases, |seed| {
         let runtime = tokio::runtime::Builder::new_current_thread()
