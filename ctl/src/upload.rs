@@ -232,15 +232,35 @@ pub fn scan(
     for line in folder.left_out().into_iter().chain(converted) {
         session.output.status(&format!("  {line}"));
     }
-    // Python hides the status, and no rule of the user has left these out.
-    let downloads = folder.earlier_downloads();
-    if is_for_python() && !downloads.is_empty() {
-        let names = format::paths(downloads);
+    if is_for_python() {
+        warn_of_downloads(&folder, &paths);
+    }
+    Ok(Some(folder))
+}
+
+/// Python hides the status, and has no `--download` that names the results of a job.
+fn warn_of_downloads(folder: &Folder, named: &[&Path]) {
+    let left_out = folder.earlier_downloads();
+    if !left_out.is_empty() {
+        let names = format::paths(left_out);
         warn_once(&format!(
             "left out as earlier downloads, unless uploads names them: {names}"
         ));
     }
-    Ok(Some(folder))
+    let files = BTreeSet::from_iter(folder.files().map(|(_, file)| file.path.as_path()));
+    // The receipt of a named download lies above it.
+    let tops = Vec::from_iter(named.iter().filter_map(|path| path.canonicalize().ok()));
+    let mut bases = BTreeSet::from_iter(files.iter().flat_map(|file| file.ancestors().skip(1)));
+    bases.retain(|base| tops.iter().any(|top| base.starts_with(top)));
+    let results = bases.into_iter().flat_map(crate::receipt::all_in);
+    let sent = results.filter(|(path, entry)| files.contains(&**path) && entry.is_unchanged(path));
+    let sent = BTreeSet::from_iter(sent.map(|(path, _)| path));
+    if !sent.is_empty() {
+        let names = format::paths(&sent);
+        warn_once(&format!(
+            "earlier downloads are sent, unless .goignore has them: {names}"
+        ));
+    }
 }
 
 /// Makes the files fit for a job, and returns a line about each that it has converted.

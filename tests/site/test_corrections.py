@@ -400,7 +400,7 @@ def test_correction_that_would_lose_a_sample_by_its_options_is_refused(study, na
 def test_python_takes_a_first_row_for_the_header_if_a_path_names_it(study):
     (study.folder / "colours").write_text("colour\nred\nblue\n")
     submit = "print(cluster.submit(script='echo $colour > out', sheet='colours'{}))"
-    assert "--header-row 0" in study.python(submit.format(""), code=1).stderr
+    assert "sheet_options['header_row'] 0" in study.python(submit.format(""), code=1).stderr
     outputs = ", outputs=[{'path': 'out', 'destination': 'data/colours/{row.colour}'}]"
     job = study.python(submit.format(outputs)).stdout.strip()
     assert ran(study, finish(study, job)) == {"red", "blue"}
@@ -424,7 +424,7 @@ def test_python_records_and_compares_how_a_sheet_is_read(study):
     finish(study, first)
     (study.folder / "names").write_text("a\nb\nc\n")
     refused = study.python(f"cluster.job({first}).rerun(changed=True, sheet='names')", code=1)
-    assert "--header-row 0" in refused.stderr
+    assert "sheet_options['header_row'] 0" in refused.stderr
     new = study.python(f"print(*cluster.job({first}).rerun(changed=True, {sheet}).jobs)")
     assert ran(study, finish(study, new.stdout.strip())) == {"c"}
 

@@ -89,14 +89,15 @@ def test_download_keeps_the_inputs_and_the_other_jobs_of_its_command(study):
 
 def test_invalid_rule_of_goignore_is_refused(study):
     (study.folder / ".goignore").write_text("[z-a]\n")
-    assert "is invalid" in study.python("cluster.submit(argv=['true'], uploads='.')", code=1).stderr
+    refused = study.python("cluster.submit(argv=['true'], uploads='.')", code=1)
+    assert "InputError: uploads: " in refused.stderr and "remove that rule" in refused.stderr
     assert "remove that rule" in study.run("--upload=.", "--", "true", code=2).stderr
 
 
 def test_python_names_a_shell_script_with_the_line_endings_of_windows(study):
     (study.folder / "conf.sh").write_bytes(b"N=5\r\n")
     said = study.python("cluster.submit(argv=['true'], uploads=['conf.sh'], hold=True)").stderr
-    assert "a shell misreads conf.sh" in said
+    assert "conf.sh as saved on Windows" in said
 
 
 def test_python_names_the_results_that_it_uploads_among_own_files(study):

@@ -59,7 +59,6 @@ struct Local {
     /// A request, or the changes of a rerun. `uploads` and `environment` may be paths.
     request: Fields,
     rerun_of: Option<u64>,
-    accept: bool,
     sheet: Option<String>,
     sheet_options: SheetOptions,
     script_file: Option<String>,
@@ -138,9 +137,9 @@ impl Local {
                 let hint = "pass them as arguments, and the text of the file as script";
                 return Err(refusal(format!("the options in {path} would be ignored")).hint(hint));
             }
-        } else if !self.accept {
+        } else {
             let old = earlier["script"].as_str().unwrap_or_default();
-            let hint = "pass the changed options as arguments, and add accept=True";
+            let hint = "pass the changed ones as arguments, and the text of the file as script";
             let same = rerun::require_same_directives(path, old, &text);
             same.map_err(|error| refusal(error.message).hint(hint))?;
         }

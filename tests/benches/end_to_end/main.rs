@@ -54,7 +54,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 25] = [
+const PARTS: [&str; 26] = [
     "plan",
     "start",
     "throughput",
@@ -70,6 +70,7 @@ const PARTS: [&str; 25] = [
     "scale",
     "apps",
     "transfers",
+    "python",
     "reads",
     "results",
     "corrections",
@@ -144,6 +145,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("transfers") {
         transfers::measure(&mut bench.report)?;
+    }
+    if is_selected("python") {
+        transfers::python::measure(&mut bench.report)?;
     }
     if is_selected("reads") {
         array_reads::measure(&mut bench.report)?;

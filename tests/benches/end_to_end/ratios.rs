@@ -87,6 +87,7 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "transfer_goctl_memory_per_byte"
         | "transfer_head_memory_per_byte"
         | "transfer_worker_memory_per_byte" => AtMost(0.08),
+        _ if metric.starts_with("python_") => AtLeast(0.8),
         "upload_small_files_to_tar" => AtLeast(0.35),
         "download_small_files_to_tar" => AtLeast(0.28),
         "upload_memory_tenfold" => AtMost(2.0),

@@ -2,6 +2,7 @@
 //! timed until its job is acknowledged.
 
 mod one_head;
+pub(crate) mod python;
 mod slow_link;
 
 use std::fs;

@@ -28,7 +28,6 @@ LOCAL_ARGUMENTS = {
     "environment": "environment",
     "image": "image",
     "each_row": "sheet",
-    "yes": "confirmed=True",
     "worksheet": "sheet_options['worksheet']",
     "header_row": "sheet_options['header_row']",
     "separator": "sheet_options['separator']",

@@ -145,7 +145,7 @@ class AsyncJob:
             sheet_options=sheet_options,
             script_file=script_file,
         )
-        body = await describe_changes(self._http, self.id, dict(changes), inputs, accept=accept)
+        body = await describe_changes(self._http, self.id, dict(changes), inputs)
         body.update(
             changed=changed,
             failed=failed,

@@ -37,7 +37,6 @@ async def complete(
     inputs: LocalInputs,
     *,
     rerun_of: int | None = None,
-    accept: bool = False,
 ) -> tuple[Json, Json]:
     """Sends the inputs. Returns the request with them, and the parameters that name their files."""
     request = _with_inputs(request, inputs)
@@ -56,7 +55,6 @@ async def complete(
         "prepare",
         request=request,
         rerun_of=rerun_of,
-        accept=bool(accept),
         sheet=path_text(inputs.sheet),
         sheet_options=options,
         script_file=path_text(inputs.script_file),
@@ -88,6 +86,8 @@ def _with_inputs(request: Json, inputs: LocalInputs) -> Json:
         add_rows(request, inputs.rows)
     if inputs.sheet is not None and any(map(request.get, ("rows", "entries", "columns"))):
         raise InputError("sheet excludes rows, entries and columns: use one of them")
+    if inputs.sheet_options and inputs.sheet is None:
+        raise InputError("sheet_options: there is no sheet: pass sheet too")
     if inputs.uploads is not None:
         request["uploads"] = texts("uploads", inputs.uploads)
         if "" in request["uploads"]:

@@ -21,7 +21,7 @@ log = logging.getLogger("godocker")
 
 
 async def describe_changes(
-    http: Connection, id: int, changes: dict[str, Any], inputs: LocalInputs, *, accept: bool
+    http: Connection, id: int, changes: dict[str, Any], inputs: LocalInputs
 ) -> dict[str, Any]:
     """Sends the local inputs, and returns the fields of a `RerunRequest` that name the changes."""
     # A job has either a script or a command, and null removes a field.
@@ -29,7 +29,7 @@ async def describe_changes(
         changes = {"script": None, "args": None} | changes
     elif changes.get("script") or inputs.script_file is not None:
         changes = {"argv": None} | changes
-    changes, files = await complete(http.config, changes, inputs, rerun_of=id, accept=accept)
+    changes, files = await complete(http.config, changes, inputs, rerun_of=id)
     return {**files, "changes": changes} if changes else files
 
 
