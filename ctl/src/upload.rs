@@ -17,8 +17,8 @@ pub mod rows;
 mod rules;
 pub mod volume;
 
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api_types::files::upload::{
@@ -247,14 +247,26 @@ fn warn_of_downloads(folder: &Folder, named: &[&Path]) {
             "left out as earlier downloads, unless uploads names them: {names}"
         ));
     }
-    let files = BTreeSet::from_iter(folder.files().map(|(_, file)| file.path.as_path()));
-    // The receipt of a named download lies above it.
+    let files = folder
+        .files()
+        .map(|(name, file)| (file.path.as_path(), name));
+    let files = BTreeMap::from_iter(files);
     let tops = Vec::from_iter(named.iter().filter_map(|path| path.canonicalize().ok()));
-    let mut bases = BTreeSet::from_iter(files.iter().flat_map(|file| file.ancestors().skip(1)));
-    bases.retain(|base| tops.iter().any(|top| base.starts_with(top)));
-    let results = bases.into_iter().flat_map(crate::receipt::all_in);
-    let sent = results.filter(|(path, entry)| files.contains(&**path) && entry.is_unchanged(path));
-    let sent = BTreeSet::from_iter(sent.map(|(path, _)| path));
+    let mut sent = BTreeSet::new();
+    for base in BTreeSet::from_iter(files.keys().flat_map(|file| file.ancestors().skip(1))) {
+        // The receipt of a download that the user has named lies above it.
+        let is_below = |top: &&PathBuf| *top != base && top.starts_with(base);
+        for (path, entry) in crate::receipt::all_in(base) {
+            let is_named = tops
+                .iter()
+                .filter(is_below)
+                .any(|top| path.starts_with(top));
+            let name = files
+                .get(&*path)
+                .filter(|_| !is_named && entry.is_unchanged(&path));
+            sent.extend(name.copied());
+        }
+    }
     if !sent.is_empty() {
         let names = format::paths(&sent);
         warn_once(&format!(
