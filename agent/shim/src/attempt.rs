@@ -99,7 +99,6 @@ pub(crate) fn run(
     let status = File::from(files.status.try_clone()?);
     let log = files.stdout.try_clone()?;
     let keep_ms = launch.keep_ms;
-    let records_usage = launch.usage_interval_ms.is_some();
     let keeps_connection = launch.shared_mounts.is_some();
     let was_prepared = launch.waits_for_turn;
     let mut turn = was_prepared.then_some(&agent);
@@ -130,7 +129,7 @@ pub(crate) fn run(
     }
     let is_long = boot_millis() - started_at > SYNC_AFTER_MS;
     // Closed after the record is written, because `goagent` reads it when its connection ends.
-    let (mut exit, sessions) = attempt.finish(setup_micros, is_long || !records_usage);
+    let (mut exit, sessions) = attempt.finish(setup_micros, is_long);
     // Without `goagent`, nobody else would sync the files before the next reboot.
     let is_synced = || {
         is_long
@@ -140,16 +139,13 @@ pub(crate) fn run(
                 .try_for_each(rustix::fs::syncfs)
                 .is_ok()
     };
-    exit.is_unsynced = records_usage && !is_synced();
+    exit.is_unsynced = !is_synced();
     drop(log);
     // The shim has written the logs.
     let log_bytes = kernel::own_usage()
         .written_bytes
         .saturating_sub(setup_bytes);
     exit.usage.written_bytes = exit.usage.written_bytes.saturating_add(log_bytes);
-    if !records_usage {
-        exit.usage = ProcessUsage::default();
-    }
     let code = exit.program.code;
     agent.take_if(|_| exit.stopped.is_some());
     if let Some(slot) = slot.as_mut().filter(|_| agent.is_none()) {

@@ -43,8 +43,7 @@ pub struct Launch {
     /// If the program fails, sessions stay possible for this many milliseconds.
     #[serde(default, with = "versioned::Since::<2>")]
     pub keep_ms: Option<u64>,
-    /// How often to measure the memory of the job. Only with this, the exit has its peak and its
-    /// [`crate::status::Exit::usage`], which releases before version 3 cannot read.
+    /// How often to measure the memory of the job. Only with this, the exit has its peak.
     #[serde(default, with = "versioned::Since::<3>")]
     pub usage_interval_ms: Option<u64>,
     /// The shim goes on with the listener of its previous task, and receives none.

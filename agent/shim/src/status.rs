@@ -81,7 +81,7 @@ pub struct Exit {
     pub output_lost: Option<String>,
     /// The CPU time of the shim itself since the start of the program, in microseconds.
     pub shim_cpu_micros: u64,
-    /// Zero without [`crate::launch::Launch::usage_interval_ms`].
+    /// Zero before version 3.
     #[serde(default, with = "versioned::Since::<3>")]
     pub usage: ProcessUsage,
     /// The most memory that the job had in use; `None` if the shim has not measured it.
