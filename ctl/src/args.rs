@@ -276,7 +276,10 @@ pub enum Command {
     Slurm(job::Slurm),
     /// Work on local files for the Python package of this release
     #[command(hide = true)]
-    Python,
+    Python {
+        /// The call
+        file: std::path::PathBuf,
+    },
     /// Generate a shell completion script
     #[command(visible_alias = "completion")]
     Completions {

@@ -18,7 +18,7 @@ pub mod nodes;
 pub mod context;
 
 pub mod about;
-mod python;
+pub(crate) mod python;
 
 use crate::args::Command;
 use crate::error::CliError;
@@ -50,7 +50,7 @@ pub async fn run(session: &Session, command: Command, slurm: impl Slurm) -> Resu
         Command::Attach(args) => return Box::pin(sessions::attach::attach(session, args)).await,
         Command::Analysis(args) => return Box::pin(analyses::run(session, args.action)).await,
         Command::Study(args) => return Box::pin(jobs::study::run(session, args.action)).await,
-        Command::Python => return Box::pin(python::run(session)).await,
+        Command::Python { file } => return Box::pin(python::run(session, &file)).await,
         Command::Results(args) => files::result_list::run(session, args).await,
         Command::App(args) => Box::pin(apps::run(session, args)).await,
         Command::PortForward(args) => {

@@ -65,6 +65,12 @@ pub fn main(args_os: &[OsString], slurm: impl commands::Slurm) -> ExitCode {
              Europe/Paris"
         ));
     }
+    if environment::is_for_python()
+        && let Err(error) = commands::python::end_with_caller()
+    {
+        output::print_error(&error.into(), Format::Table, 1);
+        return ExitCode::FAILURE;
+    }
     let format = cli.global.format.unwrap_or_default();
     let propagates_exit_code = cli.command.propagates_exit_code();
     let cli_error = environment.cli_error_code();

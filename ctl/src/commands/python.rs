@@ -1,8 +1,8 @@
 //! `goctl python`: the work on local files for the Python package of this release.
 //!
-//! Each call is a JSON object on standard input. Its errors name the arguments of that package.
+//! Each call is a file with a JSON object. Its errors name the arguments of that package.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api_types::analyses::run::RunForm;
 use api_types::files::sheet::{SheetFormat, SheetOptions};
@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 use super::analyses::Filling;
 use super::jobs::{rerun, submit};
 use crate::args::analysis::FormArgs;
-use crate::error::CliError;
+use crate::error::{CliError, ErrorKind};
 use crate::session::Session;
 use crate::{entries, job_request, resolve, upload};
 
@@ -37,6 +37,10 @@ const INHERITED_FIELDS: [&str; 11] = [
     "gpu_share_bytes",
     "run_as_root",
 ];
+
+/// How long an interrupted download may take to mark its folder.
+#[cfg(unix)]
+const STOP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 type Fields = Map<String, Value>;
 
@@ -68,8 +72,8 @@ struct Local {
 ///
 /// # Errors
 /// Returns an error if a file cannot be read or sent.
-pub(super) async fn run(session: &Session) -> Result<u8, CliError> {
-    let call = serde_json::from_reader(std::io::stdin().lock());
+pub(super) async fn run(session: &Session, file: &Path) -> Result<u8, CliError> {
+    let call = serde_json::from_slice(&std::fs::read(file)?);
     match call.map_err(|error| CliError::usage(format!("an argument is invalid: {error}")))? {
         Call::Prepare(local) => {
             let prepared = Box::pin(local.prepare(session)).await?;
@@ -79,6 +83,40 @@ pub(super) async fn run(session: &Session) -> Result<u8, CliError> {
             Box::pin(Filling::new(session, *form, path).submit(&given)).await
         }
     }
+}
+
+/// Interrupts this process when its standard input ends. The package holds the other end of that
+/// pipe, so no process remains if Python is killed.
+///
+/// # Errors
+/// Returns an error if the pipe cannot be taken.
+pub(crate) fn end_with_caller() -> std::io::Result<()> {
+    let mut pipe = take_stdin()?;
+    std::thread::spawn(move || {
+        // An error also means that the caller is gone.
+        let _ = std::io::copy(&mut pipe, &mut std::io::sink());
+        #[cfg(unix)]
+        {
+            use rustix::process::{Signal, getpid, kill_process};
+            let _ = kill_process(getpid(), Signal::INT);
+            std::thread::sleep(STOP_TIMEOUT);
+        }
+        std::process::exit(ErrorKind::Interrupted.exit_code().into());
+    });
+    Ok(())
+}
+
+/// Leaves an empty standard input, so that nothing waits for a file named `-`.
+#[cfg(unix)]
+fn take_stdin() -> std::io::Result<std::fs::File> {
+    let pipe = rustix::io::fcntl_dupfd_cloexec(std::io::stdin(), 0)?;
+    rustix::stdio::dup2_stdin(std::fs::File::open("/dev/null")?)?;
+    Ok(pipe.into())
+}
+
+#[cfg(not(unix))]
+fn take_stdin() -> std::io::Result<std::io::Stdin> {
+    Ok(std::io::stdin())
 }
 
 impl Local {

@@ -97,3 +97,17 @@ assert "may be outdated" in said()
 responses["/jobs/1/provenance"] = {"warnings": ["outdated"]}
 first.read_file("work/n")
 assert said() == "outdated\n"
+
+# Messages name the arguments of this package. What it cannot do stays a command for the shell.
+call = "cluster.job(7).rerun(changed=True"
+unchanged = "goctl rerun --changed 7 --each-row FILE --worksheet B --with-consumers"
+messages_of_head = {
+    "use goctl rerun --changed 7 --with-consumers": f"use {call}, with_consumers=True)",
+    "goctl rerun --changed --with-consumers 7; or": f"{call}, with_consumers=True); or",
+    "goctl rerun --changed 7 bin/qc.sh first": f"{call}, script_file='bin/qc.sh') first",
+    "goctl rerun --changed 7 --each-row FILE, or": f"{call}, sheet=FILE), or",
+    "add --without 12; --accept has both": "add without=[12]; accept=True has both",
+    unchanged: unchanged,
+}
+responses["/jobs/1/reruns"]["warnings"] = list(messages_of_head)
+assert first.rerun().warnings == list(messages_of_head.values())

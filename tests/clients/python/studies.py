@@ -2,8 +2,10 @@
 
 import asyncio
 import os
+import select
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -25,8 +27,8 @@ def raised(kind: type[E], file: str = "-study.yaml", **options: Any) -> E:
     raise AssertionError(f"no {kind}")
 
 
-def children() -> list[str]:
-    lists = Path("/proc/self/task").glob("*/children")
+def children(process: int | str = "self") -> list[str]:
+    lists = Path(f"/proc/{process}/task").glob("*/children")
     return [pid for file in lists for pid in file.read_text().split()]
 
 
@@ -66,3 +68,18 @@ declare("sleep 600")
 asyncio.run(interrupt())
 assert "is running" in str(raised(godocker.ApiError))
 subprocess.run(["goctl", "study", "cancel", "from-python"], check=True)
+
+# goctl ends with a Python that has no time to stop it.
+program = "import godocker; godocker.Cluster().run_study('-study.yaml', force='one')"
+while list(cluster.jobs(name="one")):
+    time.sleep(0.05)
+with subprocess.Popen([sys.executable, "-c", program]) as caller:
+    while not list(cluster.jobs(name="one")):
+        time.sleep(0.05)
+    [pid] = children(caller.pid)
+    goctl = os.pidfd_open(int(pid))
+    caller.kill()
+assert select.select([goctl], [], [], 60)[0], "goctl is still running"
+assert list(cluster.jobs(name="one")), "the study has stopped"
+subprocess.run(["goctl", "study", "cancel", "from-python"], check=True)
+assert "-" in str(raised(godocker.InputError, "-"))

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import subprocess
 from collections.abc import Mapping
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from ._config import Config
+from ._wording import rename
 from .errors import (
     ApiError,
     ConfigError,
@@ -71,16 +71,6 @@ def environment(config: Config, folder: Path) -> dict[str, str]:
     lines += [f"{key} = {json.dumps(value)}" for key, value in context.items() if value]
     file.write_text("\n".join(lines), encoding="utf-8")
     return variables | {"GOCTL_TOKEN": config.token}
-
-
-def rename(text: str | None, arguments: Mapping[str, str]) -> str:
-    """Replaces the options of goctl in a text by their arguments."""
-
-    def argument(found: re.Match[str]) -> str:
-        return arguments.get((found[1] or "").replace("-", "_"), found[0])
-
-    # A command for the shell keeps its options.
-    return re.sub(r"`goctl [^`]*`|\bgoctl [a-z][^,;:]*|--([a-z][a-z-]*)", argument, text or "")
 
 
 def to_error(said: dict[str, Any], arguments: Mapping[str, str], local: type[Error]) -> Error:

@@ -1,8 +1,6 @@
 """The connection to a cluster."""
 
 import logging
-import os
-import uuid
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Self, Unpack
 from urllib.parse import quote
@@ -21,7 +19,7 @@ from ..rest.types import UNSET, Unset
 from .form import Value, fill, find_analysis
 from .goctl import run_goctl
 from .job import AsyncJob
-from .request import LocalInputs, complete, texts
+from .request import LocalInputs, complete, key_header, path_text, texts
 from .run import AsyncRun
 from .transport import Connection, Failover
 
@@ -108,7 +106,7 @@ class AsyncCluster:
             script_file=script_file,
         )
         body, files = await complete(self._http.config, dict(request), inputs)
-        headers = {"Idempotency-Key": idempotency_key or str(uuid.uuid4())}
+        headers = key_header(idempotency_key)
         response = await self._http.post("/api/v1/jobs", params=files, json=body, headers=headers)
         return self.job(models.SubmitResponse.from_dict(response.json()).id)
 
@@ -145,7 +143,7 @@ class AsyncCluster:
             "only": texts("only", only),
             "update": bool(update),
         }
-        outcome = await run_goctl(self._http.config, ["study", "run"], options, [os.fspath(file)])
+        outcome = await run_goctl(self._http.config, ["study", "run"], options, [path_text(file)])
         if outcome.document is None:
             raise Error(f"goctl has ended with the status {outcome.exit_code} and no plan")
         plan = models.StudyPlan.from_dict(outcome.document)

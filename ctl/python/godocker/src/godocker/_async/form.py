@@ -34,7 +34,7 @@ async def fill(
         raise InputError("files, samples and sheet exclude each other: use one of them")
     given = {
         "files": names,
-        "each_row": path_text(sheet),
+        "each_row": None if sheet is None else path_text(sheet),
         "table": None if samples is None else _table(list(samples)),
         "set": [[name, _text(value)] for name, value in (values or {}).items()],
         "yes": bool(confirmed),

@@ -15,24 +15,14 @@ from time import monotonic
 from typing import IO, Any
 
 from .._config import Config
-from .._program import environment, find_goctl, rename, to_error
+from .._program import environment, find_goctl, to_error
 from .._progress import Progress
+from .._wording import LOCAL_ARGUMENTS, rename
 from ..errors import Error, InputError
 
 # Polling needs no thread, and works in the event loop of a notebook on Windows too.
 POLL_SECONDS = 0.02
 STOP_SECONDS = 2
-# The arguments that stand for the options in the messages of `goctl python`.
-LOCAL_ARGUMENTS = {
-    "upload": "uploads",
-    "environment": "environment",
-    "image": "image",
-    "each_row": "sheet",
-    "worksheet": "sheet_options['worksheet']",
-    "header_row": "sheet_options['header_row']",
-    "separator": "sheet_options['separator']",
-    "sheet_keep": "sheet_options['keep']",
-}
 
 log = logging.getLogger("godocker")
 
@@ -54,12 +44,12 @@ async def run_goctl(
 ) -> Outcome:
     """Runs a command whose options have the names of the caller's arguments."""
     words = [*command, *_flags(options), "--", *operands]
-    return await _run(config, words, b"", {name: name for name in options}, Error)
+    return await _run(config, words, None, {name: name for name in options}, Error)
 
 
 async def call_goctl(config: Config, call: str, **given: object) -> Any:
     """Returns the answer to a call of `ctl/src/commands/python.rs`."""
-    text = json.dumps({call: given}).encode()
+    text = json.dumps({call: given})
     outcome = await _run(config, ["python"], text, LOCAL_ARGUMENTS, InputError)
     if outcome.exit_code or outcome.document is None:
         raise Error(f"goctl has ended with the status {outcome.exit_code}")
@@ -67,21 +57,29 @@ async def call_goctl(config: Config, call: str, **given: object) -> Any:
 
 
 async def _run(
-    config: Config, words: list[str], input: bytes, arguments: Mapping[str, str], local: type[Error]
+    config: Config,
+    words: list[str],
+    call: str | None,
+    arguments: Mapping[str, str],
+    local: type[Error],
 ) -> Outcome:
-    """The process ends with this call, also if that is cancelled."""
+    """The process ends with this call, also if that is cancelled, or this process is killed."""
     argv = [find_goctl(), "-o", "json", *words]
     with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
         folder = Path(name)
-        given, printed, said = folder / "stdin", folder / "stdout", folder / "stderr"
-        given.write_bytes(input)
+        printed, said = folder / "stdout", folder / "stderr"
+        if call is not None:
+            (folder / "call").write_text(call)
+            argv.append(str(folder / "call"))
         process = subprocess.Popen(
             argv,
             env=environment(config, folder),
-            stdin=stack.enter_context(given.open("rb")),
+            # goctl ends when this is closed.
+            stdin=subprocess.PIPE,
             stdout=stack.enter_context(printed.open("wb")),
             stderr=stack.enter_context(said.open("wb")),
         )
+        stack.enter_context(process)
         stack.callback(_stop, process)
         progress = Progress()
         stack.callback(progress.clear)

@@ -4,6 +4,7 @@ import logging
 
 import httpx
 
+from .._wording import rename
 from ..errors import Error, OutdatedError
 
 log = logging.getLogger("godocker")
@@ -19,7 +20,7 @@ async def check_currency(
     except Error as error:
         doubt = f"the results of job {job} may be outdated: {error}"
         provenance = {"is_outdated": True, "warnings": [doubt]}
-    warnings = provenance.get("warnings", [])
+    warnings = [rename(text, {}) for text in provenance.get("warnings", [])]
     if provenance.get("is_outdated") and not allow_outdated:
         raise OutdatedError(f"{warnings[0]}; allow_outdated=True gets them anyway")
     for warning in warnings:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import uuid
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -55,17 +56,24 @@ async def complete(
         "prepare",
         request=request,
         rerun_of=rerun_of,
-        sheet=path_text(inputs.sheet),
+        sheet=None if inputs.sheet is None else path_text(inputs.sheet),
         sheet_options=options,
-        script_file=path_text(inputs.script_file),
+        script_file=None if inputs.script_file is None else path_text(inputs.script_file),
     )
     files = prepared["files"].items()
     return prepared["request"], {name: value for name, value in files if value is not None}
 
 
-def path_text(path: PathName | None) -> str | None:
+def key_header(key: str | None) -> dict[str, str]:
+    """Lets a request be repeated. An empty key is likely an unset variable."""
+    if key == "":
+        raise InputError("idempotency_key is empty: leave it out, or give it a text")
+    return {"Idempotency-Key": key or str(uuid.uuid4())}
+
+
+def path_text(path: PathName) -> str:
     """Returns a path for goctl, to which `-` would be the standard input."""
-    text = None if path is None else os.fspath(path)
+    text = os.fspath(path)
     return "./-" if text == "-" else text
 
 

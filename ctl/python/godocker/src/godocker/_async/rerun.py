@@ -1,21 +1,17 @@
 """Asks the cluster to repeat or correct a job and its consumers."""
 
 import logging
-import uuid
 from typing import Any
 
 import httpx
 
-from .._program import rename
+from .._wording import RERUN_ARGUMENTS, RERUN_FIELDS, rename
 from ..errors import ApiError
-from .goctl import LOCAL_ARGUMENTS
-from .request import LocalInputs, complete
+from .request import LocalInputs, complete, key_header
 from .transport import Connection
 
 # The head asks the nodes which results they still have.
 TIMEOUT = httpx.Timeout(900, connect=5)
-FLAGS = ("changed", "failed", "cancelled", "missing", "resume", "accept", "with_consumers")
-ARGUMENTS = LOCAL_ARGUMENTS | {flag: f"{flag}=True" for flag in FLAGS} | {"without": "without"}
 
 log = logging.getLogger("godocker")
 
@@ -38,13 +34,17 @@ async def request_plan(
 ) -> dict[str, Any]:
     """Sends a `RerunRequest`, and logs the messages of its `RerunPlan`."""
     url = f"/api/v1/jobs/{id}/reruns"
-    headers = {"Idempotency-Key": idempotency_key or str(uuid.uuid4())}
+    headers = key_header(idempotency_key)
     try:
         response = await http.post(url, json=body, headers=headers, timeout=TIMEOUT)
     except ApiError as error:
-        error.hint = rename(error.hint, ARGUMENTS) or None
+        error.field = RERUN_FIELDS.get(error.field or "", error.field) or None
+        error.detail = rename(error.detail, RERUN_ARGUMENTS)
+        error.hint = rename(error.hint, RERUN_ARGUMENTS) or None
         raise
     plan: dict[str, Any] = response.json()
+    for kind in "notes", "warnings":
+        plan[kind] = [rename(text, RERUN_ARGUMENTS) for text in plan[kind]]
     for note in plan["notes"]:
         log.info("%s", note)
     for warning in plan["warnings"]:
