@@ -190,6 +190,27 @@ def test_what_was_trusted_is_compared_once_the_trust_ends(site):
     assert study() == "b"
 
 
+def test_trusted_volume_hides_no_swapped_folder_on_another(site):
+    def study(text):
+        outputs = ["--output", "n:loose/res/n", "--output", "n:strict/res/n"]
+        site.run("--study", "two", "--watch", "none", *outputs, "--wrap", f"echo {text} >n")
+        return site.on("process1", "cat strict/res/n").strip()
+
+    site.volume("loose", "--rw", "--trust-times", nodes=["process1"])
+    site.volume("strict", "--rw", nodes=["process1"])
+    for name in "loose", "strict":
+        site.wait_volume(name, nodes=["process1"])
+    assert study("old") == "old"
+    site.on("process1", "mv strict/res strict/old")
+    assert study("new") == "new"
+    jobs = site.goctl("alice", "ps", "--all", "-q")
+    site.on("process1", "touch strict/other")
+    assert study("new") == "new"
+    assert site.goctl("alice", "ps", "--all", "-q") == jobs
+    site.on("process1", "rm -r strict/res; mv strict/old strict/res")
+    assert study("new") == "new"
+
+
 def test_nodes_create_the_directory_of_each_user(site):
     site.volume("cache", "--rw", "--create-dirs", below="/$USER/models")
     site.run("--only-nodes", "process1", "-v", "cache", "--", "touch", "/mnt/n")

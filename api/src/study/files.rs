@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::files::record::VolumeFilesQuery;
 use futures_util::{StreamExt, stream};
-use model::files::fingerprint::{AskedPath, Detail, ExpectedInputs, Fingerprint};
+use model::files::fingerprint::{AskedPath, Detail, ExpectedInputs, Fingerprint, folder_id};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Location, VolumePath};
 use model::files::volume_view::Sharing;
@@ -375,7 +375,10 @@ impl Paths {
                         file.is_edited = end.is_some_and(|end| is_after(changed_at, *end));
                         file.changed_at = u64::try_from(changed_at / 1_000_000).unwrap_or(0);
                         file.has_entries = has_entries;
-                        file.folder = folder.filter(|_| !file.trusts_times);
+                        if !file.trusts_times {
+                            let volume = VolumePath::split(&path.text).volume;
+                            file.folder = folder.map(|folder| folder_id(volume, folder));
+                        }
                         file.is_read = overlaps.read.contains(&path.text);
                     } else {
                         all.add_change(&path, changed_at);

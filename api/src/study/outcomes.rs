@@ -200,10 +200,12 @@ impl Outcomes {
         for (step, own) in study.steps.iter().zip(&plan.steps) {
             for (task, verdict) in step.tasks.iter().zip(&own.verdicts) {
                 if let Verdict::Reuse(place) = *verdict
-                    && let Some(folders) = study.output_folders(task)
                     && let Some(job) = self.jobs.get(&place.job)
                     && is_after(volumes.folders_changed_at, job.submitted_at)
+                    && self.outcome(place) == Outcome::Succeeded
                     && !self.has_other_folders.contains_key(&place)
+                    && let folders = study.output_folders(task)
+                    && !folders.is_empty()
                 {
                     // The one task of a gang has the outputs of all its ranks.
                     suspects.push((place, job.spec.width().max(1), folders));
@@ -224,9 +226,9 @@ impl Outcomes {
                 .into_iter();
             for (place, width, folders) in part {
                 let own = attempts.by_ref().take(*width as usize);
-                let recorded = own.filter_map(|attempt| attempt?.results?.output_folders);
-                let recorded = recorded.reduce(u64::wrapping_add);
-                let is_other = recorded.is_some_and(|recorded| recorded != *folders);
+                let results = own.filter_map(|attempt| attempt?.results);
+                let recorded = BTreeSet::from_iter(results.flat_map(|it| it.output_folders));
+                let is_other = !folders.is_subset(&recorded);
                 self.has_other_folders.insert(*place, is_other);
                 has_found |= is_other;
             }

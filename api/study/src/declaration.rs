@@ -1,5 +1,7 @@
 //! What a study is now: its steps, and what each task would get.
 
+use std::collections::BTreeSet;
+
 use crate::{Digest, Recipe};
 
 /// A study with the facts about its files.
@@ -115,11 +117,10 @@ pub struct File {
 }
 
 impl Declaration {
-    /// Stands for the folders that have the outputs of a task, if there are any.
-    pub fn output_folders(&self, task: &Task) -> Option<u64> {
-        let mut folders = task.outputs.iter().map(|file| self.files[*file].folder);
-        let first = folders.next()??;
-        folders.try_fold(first, |all, own| Some(all.wrapping_add(own?)))
+    /// The [`File::folder`] of each output of a task, once.
+    pub fn output_folders(&self, task: &Task) -> BTreeSet<u64> {
+        let outputs = task.outputs.iter().map(|file| &self.files[*file]);
+        outputs.filter_map(|file| file.folder).collect()
     }
 
     /// True if no step takes the results of this one.

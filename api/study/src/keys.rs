@@ -55,7 +55,7 @@ pub(crate) struct Record {
     /// True if a folder among its outputs may also have files that a fresh run would not write.
     pub(crate) is_mixed: bool,
     /// The [`crate::Declaration::output_folders`] that the user has accepted in place of its own.
-    pub(crate) accepted_folders: Option<u64>,
+    pub(crate) accepted_folders: Option<BTreeSet<u64>>,
 }
 
 /// The task that has run.

@@ -135,14 +135,14 @@ impl<'a> Pass<'a> {
                         accepted.insert(found.recipe);
                     }
                     self.keep_fingerprints(task, &mut record, found);
-                    record.accepted_folders = found.accepted_folders;
+                    record.accepted_folders.clone_from(&found.accepted_folders);
                     if step.accepts_files {
                         accepted_inputs.extend(self.changed_inputs(task, &record, found));
                         let is_moved = self.has_other_folders(task, found);
                         let edited = self.outputs(task).filter(|it| it.is_edited || is_moved);
                         accepted_inputs.extend(edited.map(|file| file.path.clone()));
                         if is_moved {
-                            record.accepted_folders = self.study.output_folders(task);
+                            record.accepted_folders = Some(self.study.output_folders(task));
                         }
                     }
                     record.run = found.run;
@@ -215,11 +215,8 @@ impl<'a> Pass<'a> {
 
     /// True if another folder has taken the place of one above the outputs of a run.
     fn has_other_folders(&self, task: &Task, old: &Record) -> bool {
-        match old.accepted_folders {
-            Some(known) => self
-                .study
-                .output_folders(task)
-                .is_some_and(|now| now != known),
+        match &old.accepted_folders {
+            Some(known) => !self.study.output_folders(task).is_subset(known),
             None => self.runs.has_other_folders(old.place),
         }
     }

@@ -179,7 +179,8 @@ impl Sum {
 /// The `folder` of [`fingerprint::Fingerprint::Found`].
 pub(crate) fn output_folder(survey: &mut Survey<'_>, path: &str) -> Option<u64> {
     let inode = survey.inode_above(path)?;
-    Some(hash_of(path.as_bytes(), &[&inode.to_be_bytes()]))
+    let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
+    Some(hash_of(folder.as_bytes(), &[&inode.to_be_bytes()]))
 }
 
 /// Adds the hash of some facts of an entry to a sum.

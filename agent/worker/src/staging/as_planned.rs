@@ -1,8 +1,9 @@
 //! Describes what an attempt reads and writes on volumes, and compares that with its plan.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::files::fingerprint::InputsDigest;
+use model::files::fingerprint::{InputsDigest, folder_id};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Input, VolumePath};
 use safepath::Root;
@@ -54,9 +55,9 @@ impl Transfer {
     pub(crate) fn output_folders(
         &self,
         cache: Option<&Arc<UploadCache>>,
-    ) -> Result<Option<u64>, TransferError> {
+    ) -> Result<Vec<u64>, TransferError> {
         let entry = self.entry(cache)?;
-        let mut all = Some(0_u64);
+        let mut all = BTreeSet::new();
         for output in self
             .assignment
             .spec
@@ -70,11 +71,10 @@ impl Transfer {
             let place = VolumePath::split(&path);
             let volume = self.volume(place.volume, true)?;
             let own = volume.survey(|it| output_folder(it, place.path.trim_end_matches('/')));
-            all = all
-                .zip(own.map_err(describe)?)
-                .map(|(all, own)| all.wrapping_add(own));
+            let own = own.map_err(describe)?;
+            all.extend(own.map(|folder| folder_id(place.volume, folder)));
         }
-        Ok(all)
+        Ok(all.into_iter().collect())
     }
 
     /// True for what an earlier step of its study writes. No plan has seen that.

@@ -37,7 +37,7 @@ pub enum Fingerprint {
         changed_at: i64,
         /// The same for the folders above it, or a later time.
         folders_changed_at: i64,
-        /// For an output: stands for its path, and for the inode of the folder that has it.
+        /// For an output: a hash of the path and the inode of the folder that has it.
         folder: Option<u64>,
         /// True for a folder that is not empty.
         has_entries: bool,
@@ -46,6 +46,12 @@ pub enum Fingerprint {
     },
     /// It cannot be examined, for this reason.
     Unreadable(String),
+}
+
+/// Tells the `folder` of a fingerprint from those of other volumes, which can have equal inodes.
+pub fn folder_id(volume: &str, folder: u64) -> u64 {
+    let with_byte = |id: u64, byte| id.wrapping_mul(31).wrapping_add(u64::from(byte));
+    volume.bytes().fold(folder, with_byte)
 }
 
 /// Stands for the digests of all paths that one task reads on volumes, in their order.

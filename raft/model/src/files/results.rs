@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::checkpoint::Saved;
 use super::published::{LABEL_BYTES_MAX, Publication};
 use crate::jobs::execution::InitStepResult;
-use crate::limits::{INIT_STEPS_MAX, RESULT_BYTES_MAX, RESULT_DEPTH_MAX};
+use crate::limits::{INIT_STEPS_MAX, JOB_OUTPUTS_MAX, RESULT_BYTES_MAX, RESULT_DEPTH_MAX};
 use crate::text::truncated;
 
 pub use primitives::UNREAD_NAME;
@@ -45,15 +45,16 @@ pub struct Results {
     /// What it has fetched from volumes, and then what it has watched there, if that is known.
     #[serde(default, with = "versioned::Since::<5>")]
     pub inputs: Option<super::fingerprint::InputsDigest>,
-    /// In a study: the sum of the `folder` in the fingerprint of each output on a volume.
+    /// In a study: the [`super::fingerprint::folder_id`] of each folder that has an output.
     #[serde(default, with = "versioned::Since::<5>")]
-    pub output_folders: Option<u64>,
+    pub output_folders: Vec<u64>,
 }
 
 impl Results {
     /// Removes what exceeds the limits.
     pub fn truncate(&mut self) {
         self.steps.truncate(INIT_STEPS_MAX);
+        self.output_folders.truncate(JOB_OUTPUTS_MAX);
         if let Some(Err(cause)) = &mut self.checkpoint {
             *cause = truncated(core::mem::take(cause));
         }

@@ -344,13 +344,13 @@ impl AttemptRunner {
                     if is_step && copied.result.is_ok() {
                         return Ok((copied, transfer.output_folders(uploads.as_ref())?));
                     }
-                    Ok((copied, None))
+                    Ok((copied, Vec::new()))
                 };
                 let (copied, folders) = match self.transfer(limit, copy).await? {
                     Ok(copied) => copied,
                     Err(error) => return Some(Err(error)),
                 };
-                if folders.is_some() {
+                if !folders.is_empty() {
                     self.exit.results.get_or_insert_default().output_folders = folders;
                 }
                 for note in copied.notes {
