@@ -122,8 +122,6 @@ pub struct Refusal {
     pub message: String,
     /// The remedy.
     pub hint: String,
-    /// True if the plan would only be too large.
-    pub is_limit: bool,
 }
 
 struct Planner {
@@ -299,18 +297,14 @@ impl Refusal {
         Refusal {
             message,
             hint: hint.into(),
-            is_limit: false,
         }
     }
 
     fn limit(limit: &str) -> Refusal {
-        Refusal {
-            is_limit: true,
-            ..Refusal::new(
-                format!("the plan has more than {limit}"),
-                "repeat the consumers one by one",
-            )
-        }
+        Refusal::new(
+            format!("the plan has more than {limit}"),
+            "repeat the consumers one by one",
+        )
     }
 }
 

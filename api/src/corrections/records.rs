@@ -351,6 +351,5 @@ pub(super) fn check(what: &str, count: u64, max: u64) -> Result<(), Error> {
         return Ok(());
     }
     let detail = format!("the study has more than {max} {what}");
-    Err(Error::conflict(detail, "repeat its jobs one by one")
-        .with_field(api_types::jobs::rerun::NO_PLAN))
+    Err(Error::conflict(detail, "submit its jobs again"))
 }

@@ -141,12 +141,7 @@ pub(crate) async fn rerun_job(
 }
 
 pub(super) fn refused(refusal: Refusal) -> Error {
-    let error = Error::new(Code::Conflict, refusal.message, refusal.hint);
-    if refusal.is_limit {
-        error.with_field(NO_PLAN)
-    } else {
-        error
-    }
+    Error::new(Code::Conflict, refusal.message, refusal.hint)
 }
 
 impl<'a> Planning<'a> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::jobs::rerun::{NO_PLAN, PlannedJob, RerunPlan};
+use api_types::jobs::rerun::{PlannedJob, RerunPlan};
 use corrections::plan::{NewJob, Plan};
 use model::command::{IdempotencyKey, ResultsChange};
 use model::files::kept::KeepRequest;
@@ -77,9 +77,7 @@ pub(super) async fn submit(
     }
     let specs = blocking::run_if(true, move || check_sizes(&specs, no_prefix).map(|()| specs));
     let specs = specs.await?.map_err(|error| {
-        error
-            .with_hint("leave the rows in their order, or repeat the consumers one by one")
-            .with_field(NO_PLAN)
+        error.with_hint("leave the rows in their order, or repeat the consumers one by one")
     })?;
     let unkept = unkept_sources(state, &specs);
     if is_dry_run || !unkept.is_empty() {

@@ -1,7 +1,6 @@
 //! Reads many selected jobs and tasks with few requests, and holds one page of them at a time.
 //!
-//! What a batch does not return is read by its ID. That gives each job its own error, and works at
-//! heads that do not list tasks.
+//! What a batch does not return is read by its ID. That gives each job its own error.
 
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage};

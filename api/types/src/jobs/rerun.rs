@@ -8,7 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::request::JobRequest;
 use crate::files::sheet::SheetFormat;
 
-/// The field of an error if the cluster makes no plan, although the job can be submitted again.
+/// The field of an error if a rerun can only be a copy of the job, which needs no plan.
 pub const NO_PLAN: &str = "plan";
 
 /// Request body of `POST /jobs/{id}/reruns`. Without a selection, the whole job runs again.

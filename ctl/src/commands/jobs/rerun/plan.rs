@@ -159,7 +159,7 @@ pub(super) async fn send(
     sent.map_err(job_request::name_options)
 }
 
-/// True if the cluster makes no plan, so that this client must repeat the job by itself.
+/// True if the rerun can only be a copy, as of the job of another user.
 pub(super) fn is_unplanned(error: &CliError) -> bool {
     let problem = error.problem.as_ref();
     problem.and_then(|problem| problem.field.as_deref()) == Some(NO_PLAN)
