@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 import subprocess
 
 import pytest
@@ -15,6 +16,7 @@ import workstation
 from nodes import Site
 from release import PROGRAMS, RELEASES, TAR, load
 from sign_on import Provider
+from support.processes import wait_until
 
 BACKUPS = [
     pytest.param(release, file.name, id=f"{release.name}-{file.name}")
@@ -96,6 +98,27 @@ def test_data_directories_and_status_file_open(release, data, site, check):
         scenario_3.continue_work(site, data["jobs_3"])
     if "view_4" in data:
         scenario_4.continue_work(site, data["jobs_4"])
+
+
+@pytest.mark.parametrize("release", [RELEASES[2]], ids=lambda path: path.name)
+def test_kept_copy_of_version_3_is_repaired(release, data, site):
+    unpack(site, release / "head1.tar.xz")
+    content = scenario_3.COUNTS["0_liver/count"].encode()
+    blobs = (site.root / "head1/uploads/user-dave").iterdir()
+    [blob] = [file for file in blobs if file.read_bytes() == content]
+    blob.unlink()
+    site.start("head1")
+    start_stored(site, release, "process")
+    job = data["jobs_3"]["qc"]
+    [on_node] = site.root.glob(f"process1/attempts/{job}-0-1/work/out")
+
+    def is_repaired():
+        site.request("head1", "dave", "GET", f"/jobs/{job}_0/files/content?path=work/out/count")
+        return blob.exists()
+
+    wait_until(is_repaired, "the blob is back")
+    shutil.rmtree(on_node)
+    scenario_3.check_results(site, data["jobs_3"])
 
 
 @pytest.mark.parametrize("folder", PURGED, ids=lambda path: path.parent.name)

@@ -96,7 +96,20 @@ def upgrade_together(site, names):
         site.stop(name)
     site.programs = PROGRAMS
     for name in names:
+        if name == "process2":
+            check_old_node_is_refused(site, name)
         site.start(name, needs_quorum=name != names[0])
+
+
+def check_old_node_is_refused(site, name):
+    site.programs = OLD
+    node = site.goagent(name, "run")
+    try:
+        node.wait_until(lambda: "the head refuses this node" in node.stderr, "a refusal")
+        assert "install the release that the heads run" in node.stderr
+    finally:
+        node.stop()
+        site.programs = PROGRAMS
 
 
 def test_everything_is_as_before():
