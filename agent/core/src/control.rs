@@ -10,6 +10,7 @@ use model::jobs::idle::IdlePolicy;
 use model::jobs::signal::Signal;
 use model::jobs::spec::JobSpec;
 use model::limits::{EARLY_WARNING_DELAY, SUSPENDED_GRACE_PERIOD_MAX};
+use model::since;
 use model::unit::Millis;
 
 use crate::progress::{Running, StopCondition};
@@ -261,7 +262,9 @@ impl Running {
             .control
             .desired
             .is_some_and(|desired| desired.is_timed_out);
-        let is_due = stop?.cause == StopCause::TimeLimit && cluster_version >= 3 && !is_committed;
+        let is_due = stop?.cause == StopCause::TimeLimit
+            && cluster_version >= since::COMMITTED_TIMEOUTS
+            && !is_committed;
         self.time_limit(spec)
             .filter(|_| is_due)
             .map(ControlEvent::TimedOut)

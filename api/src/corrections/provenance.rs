@@ -10,7 +10,7 @@ use model::command::IdempotencyKey;
 use model::files::lineage::ResultTasks;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
-use model::jobs::study::STUDIES_VERSION;
+use model::since;
 use results::paths::record_path;
 
 use super::records::Records;
@@ -164,7 +164,7 @@ impl Producers {
 impl Caller {
     /// Refuses new jobs that take outdated results without asking for that. Returns warnings.
     pub(crate) async fn check_currency(&self, specs: &[JobSpec]) -> Result<Vec<String>, Error> {
-        let can_refuse = self.service.state().meta().version >= STUDIES_VERSION;
+        let can_refuse = self.service.state().has(since::STUDIES);
         let (lenient, strict): (Vec<_>, Vec<_>) = specs
             .iter()
             .partition(|spec| spec.attachments().lineage().allows_outdated || !can_refuse);

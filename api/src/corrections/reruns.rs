@@ -14,8 +14,8 @@ use futures_util::future::join_all;
 use model::files::lineage::{ResultInput, ResultTasks};
 use model::files::repetition::PLANNED_TASKS_MAX;
 use model::jobs::index_set::IndexSet;
-use model::jobs::study::STUDIES_VERSION;
 use model::limits::PATH_BYTES_MAX;
+use model::since;
 use model::users::{Role, Scope};
 use model::{JobId, JobRef, Timestamp};
 use notation::rerun::rows::{self, Rows};
@@ -343,7 +343,7 @@ impl<'a> Planning<'a> {
         }
         compared.sort_unstable();
         compared.dedup();
-        if self.snapshot.data.meta().version >= STUDIES_VERSION {
+        if self.snapshot.data.has(since::STUDIES) {
             Box::pin(
                 self.records
                     .find_changed_inputs(self.caller, &compared, accepts),

@@ -10,6 +10,7 @@ use model::files::kept::KeepRequest;
 use model::files::share::ALL_VERSIONS;
 use model::jobs::dependency::Parent;
 use model::jobs::spec::JobSpec;
+use model::since;
 use model::{JobId, State};
 use notation::sheet::formats::{self, SheetFile};
 
@@ -166,7 +167,7 @@ fn to_spec(caller: &Caller, state: &State, mut job: NewJob) -> Result<JobSpec, E
     let mut spec = caller.single_spec(job.request)?;
     let attachments = Arc::make_mut(spec.attachments.get_or_insert_default());
     let lineage = attachments.lineage.get_or_insert_default();
-    job.planned.accepts &= state.meta().version >= model::jobs::study::STUDIES_VERSION;
+    job.planned.accepts &= state.has(since::STUDIES);
     job.planned.horizon = JobId(state.meta().next_job);
     lineage.planned = Some(job.planned.into());
     lineage.rerun_of = Some(job.family);

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use model::command::{ChangeResults, ResultsChange};
 use model::files::disk_usage::RemainingQuota;
-use model::jobs::study::STUDIES_VERSION;
 use model::projects::quota::QuotaSubject;
+use model::since;
 use model::{Command, JobRef};
 use results::keep::Consent;
 use tokio::time::{Instant, timeout};
@@ -104,7 +104,7 @@ impl Caller {
             .relatives_of(job)
             .is_some_and(|own| own.edited_before.as_ref() > own.consumers.last());
         // A study tells the tasks apart, and may have no new consumer between two edits.
-        let names_task = state.meta().version >= STUDIES_VERSION;
+        let names_task = state.has(since::STUDIES);
         if target.is_finished
             && target.file.path.starts_with("work")
             && (names_task || !is_known || state.heirs_of(job).next().is_some())

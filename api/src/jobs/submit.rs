@@ -19,11 +19,11 @@ use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, Subm
 use model::jobs::dependency::{After, FinishedParent};
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
-use model::jobs::study::STUDIES_VERSION;
 use model::limits::{
     CONDITIONS_MAX, NAME_BYTES_MAX, PURGED_RANGES_MAX, SUBMIT_BATCH_MAX, SUBMIT_CONDITIONS_MAX,
 };
 use model::projects::{DEFAULT, Queue};
+use model::since;
 use model::store::{CommitResult, StoreError};
 use model::users::{Role, Scope, User, UserName};
 use model::{EntryMeta, JobId, LogIndex, Millis, State, Timestamp};
@@ -129,10 +129,7 @@ pub(crate) async fn submit_batch(
         let mut requests = batch.jobs.iter();
         requests.try_for_each(|request| submitter.check_options(request))?;
         let files = std::mem::take(&mut batch.scripts);
-        let file = batch
-            .file
-            .take()
-            .filter(|_| state.meta().version >= STUDIES_VERSION);
+        let file = batch.file.take().filter(|_| state.has(since::STUDIES));
         let (key, mut specs) = prepare(submitter.name(), key, batch, &state, now)?;
         let has_room = |specs: &[JobSpec]| check_sizes(specs, no_prefix).is_ok();
         let warning = super::script_digests::record(&mut specs, files, file, has_room)?;

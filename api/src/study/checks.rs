@@ -8,7 +8,8 @@ use model::files::staging::Location;
 use model::files::staging::rows::braced_names;
 use model::jobs::dependency::{After, Condition, Parent};
 use model::jobs::spec::{JobSpec, PullPolicy};
-use model::jobs::study::{STEPS_MAX, STUDIES_VERSION, Study};
+use model::jobs::study::{STEPS_MAX, Study};
+use model::since;
 use model::users::UserName;
 use model::{JobId, State};
 use primitives::Network;
@@ -48,8 +49,8 @@ pub(crate) fn check_request(
         let hint = "choose a short one that begins with a letter";
         return Err(Error::invalid("study", message, hint));
     }
-    if state.meta().version < STUDIES_VERSION {
-        let detail = format!("studies need cluster version {STUDIES_VERSION}");
+    if !state.has(since::STUDIES) {
+        let detail = format!("studies need cluster version {}", since::STUDIES);
         let hint = "ask an administrator to complete the upgrade";
         return Err(Error::conflict(detail, hint));
     }

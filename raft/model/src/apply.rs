@@ -193,11 +193,6 @@ impl ApplyContext<'_> {
         self.state.meta.now
     }
 
-    /// Until then, an entry must have the same effect as on the heads of earlier releases.
-    fn has_version_3(&self) -> bool {
-        self.state.meta.version >= 3
-    }
-
     fn mark_dirty(&mut self, key: RecordKey) {
         self.changes.dirty.push(key);
     }

@@ -26,6 +26,7 @@ pub mod projects;
 pub mod resource;
 pub mod scheduling;
 pub mod sessions;
+pub mod since;
 pub mod state;
 pub mod store;
 pub mod table;

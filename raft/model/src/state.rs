@@ -263,6 +263,11 @@ impl State {
         &self.meta
     }
 
+    /// True if the cluster has a feature of [`crate::since`].
+    pub fn has(&self, feature_since: u8) -> bool {
+        self.meta.version >= feature_since
+    }
+
     /// The cluster time.
     pub fn now(&self) -> Timestamp {
         self.meta.now

@@ -16,6 +16,7 @@ use model::limits::PLAN_MAX;
 use model::scheduling::association::Association;
 use model::scheduling::blocked::BlockedReason;
 use model::scheduling::class::JobClass;
+use model::since;
 use model::users::UserName;
 use model::{AttemptId, JobId, State, TaskId, Timestamp};
 
@@ -220,7 +221,7 @@ impl<'a> Pass<'a> {
             self.plan_blocked_starts();
             self.plan_start(request, class.is_promoted);
             if class.is_promoted
-                && self.state.meta().version >= 2
+                && self.state.has(since::LONGEST_WAIT)
                 && self.state.policy().scheduler.max_wait.0 > 0
                 && self.recent_promotion(class.job.owner).is_none()
             {

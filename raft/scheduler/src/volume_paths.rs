@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use model::State;
 use model::jobs::Job;
+use model::since;
 
 /// The directories that stay visible inside hidden ones. Each needs a mount.
 const VISIBLE_PATHS_MAX: usize = 128;
@@ -22,7 +23,7 @@ pub(crate) struct VolumePaths {
 
 impl VolumePaths {
     pub(crate) fn of(state: &State, job: &Job) -> VolumePaths {
-        if !job.spec.image.is_empty() || state.meta().version < 5 {
+        if !job.spec.image.is_empty() || !state.has(since::VOLUME_TARGETS) {
             return VolumePaths::default();
         }
         let usable = usable_directories(state, job);

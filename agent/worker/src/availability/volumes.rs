@@ -14,6 +14,7 @@ use model::cluster::policy::Volume;
 use model::files::volume_view::{Directory, MountPoints, VolumeLack, VolumeOrder, VolumeView};
 use model::jobs::assignment::Assignment;
 use model::nodes::availability::Observation;
+use model::since;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
@@ -456,7 +457,7 @@ impl Watcher {
     async fn look_at(&self, known: &Known) -> VolumeView {
         let mut view = known.look().await;
         if let Some(directory) = &mut view.directory
-            && *self.cluster_version.borrow() < Some(Directory::TARGET_VERSION)
+            && *self.cluster_version.borrow() < Some(since::VOLUME_TARGETS)
         {
             directory.target = None;
         }
@@ -475,7 +476,7 @@ impl Watcher {
 
     /// `None` if the cluster is too old for them, or the volume does not answer.
     async fn aliases_of(&self, known: &Known) -> Option<BTreeSet<String>> {
-        if *self.cluster_version.borrow() < Some(Directory::TARGET_VERSION) {
+        if *self.cluster_version.borrow() < Some(since::VOLUME_TARGETS) {
             return None;
         }
         if !known.is_restricted() {
@@ -491,7 +492,7 @@ impl Watcher {
     /// Reports the volumes that a new mount shows in this one. True if there are any, so that the
     /// heads may close it, or if it does not answer.
     async fn report_mounted_volumes(&self, known: &Known) -> bool {
-        if *self.cluster_version.borrow() < Some(Directory::TARGET_VERSION) {
+        if *self.cluster_version.borrow() < Some(since::VOLUME_TARGETS) {
             return false;
         }
         let top = known.resolved_path();

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use model::JobId;
 use model::nodes::availability::Observation;
+use model::since;
 use tokio::task::spawn_blocking;
 use transport::message::CallRequest;
 
@@ -15,8 +16,6 @@ use super::Runner;
 use crate::calls::CallClient;
 use crate::files::needed::is_of;
 
-/// The cluster version from which heads answer the calls of a full node.
-const FULL_DISK_VERSION: u8 = 5;
 /// Job ids in one call.
 const ASKED_JOBS_MAX: usize = 128;
 
@@ -71,7 +70,7 @@ impl Runner {
     }
 
     fn calls_of_full_node(&self) -> Option<&CallClient> {
-        if self.shared.cluster_version.load(Ordering::Relaxed) < FULL_DISK_VERSION {
+        if self.shared.cluster_version.load(Ordering::Relaxed) < since::FULL_DISK_CALLS {
             return None;
         }
         self.shared.options.calls.as_deref()

@@ -25,6 +25,7 @@ use crate::limits;
 use crate::name::{is_printable_name, is_valid_name};
 use crate::nodes::label::is_valid_label;
 use crate::nodes::{DesiredRaftRole, Drain, Node, NodeInfo, NodeRole, NodeStatus};
+use crate::since;
 use crate::state::Meta;
 use crate::table::RecordKey;
 use crate::text::truncated;
@@ -94,11 +95,11 @@ impl ApplyContext<'_> {
     pub(super) fn set_cluster_version(&mut self, version: u8) -> Reply {
         if version > self.state.meta.version {
             // Only version 2 gave jobs the full API, so skipping it keeps them confined.
-            if self.state.meta.version < 2 && version > 2 {
+            if !self.state.has(since::FULL_JOB_API) && version > since::FULL_JOB_API {
                 Arc::make_mut(&mut self.state.policy).jobs.job_api = JobApi::Confined;
                 self.mark_dirty(RecordKey::Policy);
             }
-            if self.state.meta.version < 3 && version >= 3 {
+            if !self.state.has(since::SUBMITTERS) && version >= since::SUBMITTERS {
                 self.state.meta.last_job_of_version_2 = self.state.meta.next_job.saturating_sub(1);
             }
             self.state.meta.version = version;
@@ -218,7 +219,7 @@ impl ApplyContext<'_> {
 
     /// Drains a node, or without a reason resumes it. The caller stores the node.
     fn set_drain_reason(&mut self, node: &mut Node, reason: Option<String>) {
-        node.drained = (reason.is_some() && self.state.meta.version >= 3).then(|| Drain {
+        node.drained = (reason.is_some() && self.state.has(since::DRAIN_AUTHORS)).then(|| Drain {
             at: self.now(),
             by: self.caller.as_ref().map(|caller| caller.user.clone()),
         });

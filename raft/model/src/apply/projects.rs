@@ -10,6 +10,7 @@ use crate::command::{ObjectKind, ProjectRole, PutMember, Rejection, Reply, SetQu
 use crate::limits;
 use crate::projects::quota::QuotaSubject;
 use crate::projects::{AccessList, DEFAULT, Project, Queue};
+use crate::since;
 use crate::table::RecordKey;
 use crate::text::truncated;
 use crate::users::{Role, UserName};
@@ -74,7 +75,7 @@ impl ApplyContext<'_> {
 
     /// Returns those who can no longer submit to their default project to the project `default`.
     fn reset_default_projects(&mut self, name: &str) {
-        if self.state.meta.version < 5 {
+        if !self.state.has(since::DEFAULT_PROJECT_RESETS) {
             return;
         }
         let project = self.state.project(name);

@@ -18,6 +18,7 @@ use crate::command::{
 };
 use crate::limits;
 use crate::nodes::JoinToken;
+use crate::since;
 use crate::table::RecordKey;
 use crate::text::truncated;
 use crate::unit::Timestamp;
@@ -41,7 +42,7 @@ impl ApplyContext<'_> {
         check_unix_account(&ids, &put.home, &put.mail)?;
         // An account that has got such an ID from an earlier release can still be disabled.
         let has_new_ids = current.as_ref().is_none_or(|user| user.ids != put.ids);
-        if self.state.meta.version >= 3 && has_new_ids && ids.has_minus_one() {
+        if self.state.has(since::ACCOUNT_CHECKS) && has_new_ids && ids.has_minus_one() {
             return Err(invalid("uid, gid, groups", "must be below 4294967295"));
         }
         let loses_admin = put.role != Role::Admin || put.disabled;
@@ -291,8 +292,9 @@ impl ApplyContext<'_> {
             .state
             .tokens_of(user)
             .min_by_key(|token| token.expires_at);
-        let expired =
-            first.filter(|token| self.state.meta.version >= 3 && token.expires_at <= self.now());
+        let expired = first.filter(|token| {
+            self.state.has(since::ACCOUNT_CHECKS) && token.expires_at <= self.now()
+        });
         let Some(id) = expired.map(|token| token.id.clone()) else {
             return false;
         };

@@ -7,8 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::id::{JobId, TaskId};
 use crate::jobs::index_set::IndexSet;
 
-/// The first cluster version that plans repetitions, and records what consumers read.
-pub const PLANS_VERSION: u8 = 4;
 /// Tasks of one job of a plan.
 pub const PLANNED_TASKS_MAX: u64 = 2_000_000;
 /// The [`Reading`]s of one job, and the ranges of tasks in each. Beyond these, none is known.

@@ -153,10 +153,6 @@ impl VolumeView {
 }
 
 impl Directory {
-    /// The cluster version from which nodes report [`Directory::target`] and
-    /// [`VolumeView::aliases`].
-    pub const TARGET_VERSION: u8 = 5;
-
     /// What a node has found, given what it had found before.
     ///
     /// # Errors

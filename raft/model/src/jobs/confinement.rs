@@ -13,6 +13,7 @@ use crate::cluster::policy::{JobApi, Network};
 use crate::id::JobId;
 use crate::limits::ANCESTORS_MAX;
 use crate::notifications::NotifySpec;
+use crate::since;
 use crate::state::State;
 use crate::users::Scope;
 
@@ -69,7 +70,8 @@ impl State {
     /// True if a job with this spec reaches only what it was given. Cluster version 1 gave jobs
     /// nothing else.
     pub fn is_confined(&self, spec: &JobSpec) -> bool {
-        let confines = self.policy().jobs.job_api == JobApi::Confined || self.meta().version < 2;
+        let confines =
+            self.policy().jobs.job_api == JobApi::Confined || !self.has(since::FULL_JOB_API);
         confines && !spec.execution().full_api
     }
 

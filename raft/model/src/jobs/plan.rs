@@ -8,10 +8,10 @@ use super::array::ArraySpec;
 use super::assignment::Assignment;
 use super::execution::Execution;
 use super::spec::{Compat, ContainerReuse, JobSpec};
-use super::study::STUDIES_VERSION;
 use crate::files::upload::Attachments;
 use crate::resource::Resources;
 use crate::scheduling::placement::PlacementSpec;
+use crate::since;
 
 /// Smaller arrays would save less by silent tasks than their own files cost.
 const SILENT_TASKS_MIN: u64 = 64;
@@ -133,7 +133,7 @@ impl AttemptPlan {
         let has_outputs = *is_build || images.iter().any(|images| images.save_as.is_some())
             || staging.iter().any(|staging| staging.has_outputs());
         // A task hands its resources on when it exits, and a server could stall the whole chain.
-        let only_reads_nearby = *version >= STUDIES_VERSION && !has_outputs
+        let only_reads_nearby = *version >= since::STUDIES && !has_outputs
             && spec.checkpoint().is_none()
             && spec.attachments().lineage().volumes.is_empty()
             && staging.iter().all(|staging| !staging.has_urls());

@@ -12,8 +12,6 @@ use crate::files::digest::Digest;
 use crate::id::JobId;
 use crate::unit::Timestamp;
 
-/// The first cluster version with studies.
-pub const STUDIES_VERSION: u8 = 5;
 /// The steps of one study.
 pub const STEPS_MAX: usize = 200;
 /// The uploads that one study keeps from expiring.

@@ -14,6 +14,7 @@ use crate::jobs::task::Task;
 use crate::limits::NOTIFICATION_UPDATES_MAX;
 use crate::notifications::{NotifySpec, Outbox, OutboxKey, Recipient};
 use crate::projects::quota::QuotaSubject;
+use crate::since;
 use crate::unit::{Millis, Timestamp};
 use crate::users::UserName;
 use crate::users::secret::SecretKind;
@@ -121,7 +122,7 @@ impl Job {
         let shares = events.iter().filter_map(|event| event.percent());
         let due = shares.filter(|share| u64::from(*share) <= used).max();
         let due = due.unwrap_or(0);
-        let is_one = self.array.is_none() || self.is_gang() && version >= 3;
+        let is_one = self.array.is_none() || self.is_gang() && version >= since::WHOLE_GANGS;
         let is_first = self.tasks.keys().next() == Some(&task.id.index);
         let changes = if is_one {
             is_first && due != self.time_notified

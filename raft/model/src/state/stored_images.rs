@@ -9,6 +9,7 @@ use crate::command::Rejection;
 use crate::files::stored_image::{StoredImage, is_stored, owner_of, prefix_of};
 use crate::files::upload::{Digest, Upload};
 use crate::jobs::image::Reference;
+use crate::since;
 use crate::users::UserName;
 
 impl State {
@@ -62,7 +63,7 @@ impl State {
                 .image()?;
             Some(owner == *user || self.is_image_shared_with(image, user))
         };
-        if self.meta.version < 3 || !is_stored(reference) || is_allowed() == Some(true) {
+        if !self.has(since::STORED_IMAGES) || !is_stored(reference) || is_allowed() == Some(true) {
             return Ok(());
         }
         let what = format!(

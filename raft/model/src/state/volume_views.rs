@@ -8,6 +8,7 @@ use crate::cluster::policy::Volume;
 use crate::files::volume_view::{Sharing, StorageGroups, VolumeOrder, VolumeView};
 use crate::nodes::{Node, NodeStatus, RuntimeKind};
 use crate::projects::AccessList;
+use crate::since;
 
 /// Probe files that a node looks for at a time.
 const PROBES_MAX: usize = 16;
@@ -25,7 +26,7 @@ impl State {
     /// The nodes that have yet to look for a volume.
     pub fn nodes_without_view<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Node> {
         self.nodes().filter(move |node| {
-            self.meta.version >= 3
+            self.has(since::VOLUME_VIEWS)
                 && node.info.capacity.is_some()
                 && node.info.runtime != RuntimeKind::Mock
                 && !node.availability.volumes.contains_key(name)

@@ -12,8 +12,9 @@ use model::files::upload::Digest;
 use model::history::{JobHistory, SetAside};
 use model::jobs::dependency::Parent;
 use model::jobs::schedule::{NextRun, ScheduleSpec};
-use model::jobs::study::{STUDIES_VERSION, StudyChange};
+use model::jobs::study::StudyChange;
 use model::jobs::task::FinishedTask;
+use model::since;
 use model::users::UserName;
 use model::{Bytes, Command, JobId, LogIndex, Millis, State};
 
@@ -82,7 +83,7 @@ impl CommandGenerator {
         count: u32,
     ) -> Option<Box<StudyChange>> {
         let has_keys = state.uploads().get(user, Digest([1; 32])).is_some();
-        if state.meta().version < STUDIES_VERSION || !has_keys || !self.rng.chance(70) {
+        if !state.has(since::STUDIES) || !has_keys || !self.rng.chance(70) {
             return None;
         }
         let old = state.study(user, "cohort").map(|study| study.keys);

@@ -8,8 +8,8 @@ use agent_core::runtime_error::RuntimeError;
 use model::files::fingerprint::InputsDigest;
 use model::files::staging::Staging;
 use model::jobs::attempt::Outcome;
-use model::jobs::study::STUDIES_VERSION;
 use model::limits::OUTPUT_TIMEOUT_MIN;
+use model::since;
 use runtime::attempt_meta::AttemptMeta;
 use tokio::time::{Instant, timeout};
 use transport::message::SecretFile;
@@ -73,7 +73,7 @@ impl AttemptRunner {
                 }
             }
         }
-        let is_recorded = self.shared.cluster_version.load(Ordering::Relaxed) >= STUDIES_VERSION;
+        let is_recorded = self.shared.cluster_version.load(Ordering::Relaxed) >= since::STUDIES;
         if is_recorded && read.is_some_and(|read| read != InputsDigest::default()) {
             self.exit.results.get_or_insert_default().inputs = read;
         }

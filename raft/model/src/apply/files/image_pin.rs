@@ -14,6 +14,7 @@ use crate::id::{JobId, NodeId};
 use crate::jobs::assignment::{AttemptEvent, ExitReport, NotStarted};
 use crate::jobs::attempt::Outcome;
 use crate::jobs::spec::JobSpec;
+use crate::since;
 use crate::table::RecordKey;
 use crate::users::UserName;
 
@@ -33,7 +34,7 @@ impl ApplyContext<'_> {
         }
         let stored = spec
             .references()
-            .filter(|_| self.has_version_3())
+            .filter(|_| self.state.has(since::STORED_IMAGES))
             .filter_map(|name| Some((owner_of(name)?, name.clone())));
         for (owner, name) in Vec::from_iter(stored) {
             // An exact rerun has the pins of the earlier job.
@@ -121,7 +122,10 @@ impl ApplyContext<'_> {
             AttemptEvent::Running(started) | AttemptEvent::PortsBound(started, _) => started,
             AttemptEvent::Control(_) => return None,
         };
-        let pin = started.pin.take().filter(|_| self.has_version_3())?;
+        let pin = started
+            .pin
+            .take()
+            .filter(|_| self.state.has(since::STORED_IMAGES))?;
         self.pin_image(id, &self.state.job(id)?.spec.image.clone(), *pin);
         Some(())
     }

@@ -15,6 +15,7 @@ use crate::files::upload::{Blob, Content, Part, Upload};
 use crate::id::{JobId, LogIndex};
 use crate::jobs::spec::JobSpec;
 use crate::limits::PARTS_MAX;
+use crate::since;
 use crate::table::RecordKey;
 use crate::text::truncated;
 use crate::unit::Bytes;
@@ -161,7 +162,9 @@ impl ApplyContext<'_> {
                     return Err(outdated());
                 }
                 // A job stays blocked while it is tried again, so that its alert does not end.
-                if self.state.meta.version < 4 || !matches!(kept.status, KeepStatus::Failed(_)) {
+                if !self.state.has(since::KEPT_UPKEEP)
+                    || !matches!(kept.status, KeepStatus::Failed(_))
+                {
                     kept.status = KeepStatus::Pending;
                 }
                 self.begin_draft(job, &mut kept, is_in_bucket);
@@ -251,7 +254,7 @@ impl ApplyContext<'_> {
 
     /// From version 4 on, the results and images of a disabled account can be changed too.
     pub(super) fn check_owner(&self, user: &UserName) -> Result<(), Rejection> {
-        if self.state.meta.version >= 4 && self.state.user(&user.0).is_some() {
+        if self.state.has(since::RESULTS_OF_FORMER_USERS) && self.state.user(&user.0).is_some() {
             return Ok(());
         }
         self.user(user).map(drop)

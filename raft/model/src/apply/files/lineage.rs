@@ -11,11 +11,12 @@ use crate::files::kept::KeptJob;
 use crate::files::lineage::{
     CONSUMERS_MAX, RELATED_JOBS_MAX, REPAIRS_MAX, RERUNS_MAX, Relatives, ResultTasks, title_error,
 };
-use crate::files::repetition::{PLANS_VERSION, Reading, add_reading};
+use crate::files::repetition::{Reading, add_reading};
 use crate::id::JobId;
 use crate::jobs::dependency::{After, Condition, Parent};
 use crate::jobs::spec::JobSpec;
 use crate::limits::{CONDITIONS_MAX, INDEX_RANGES_MAX, SUBMIT_CONDITIONS_MAX};
+use crate::since;
 use crate::table::RecordKey;
 use crate::users::UserName;
 
@@ -44,7 +45,7 @@ impl ApplyContext<'_> {
                 ));
             }
         }
-        if self.state.meta.version >= 4 {
+        if self.state.has(since::RESULTS_ON_VOLUMES) {
             self.state.resolve_result_volumes(by, specs);
         }
         self.check_new_kept(by, specs)?;
@@ -60,8 +61,7 @@ impl ApplyContext<'_> {
             return Ok(());
         };
         lineage.repairs = lineage.repairs.or(lineage.main_job(id));
-        lineage.records_readings =
-            !lineage.inputs.is_empty() && self.state.meta.version >= PLANS_VERSION;
+        lineage.records_readings = !lineage.inputs.is_empty() && self.state.has(since::PLANS);
         if let Some(job) = &mut lineage.repairs {
             *job = self.state.original_of(*job);
             if self.state.result_sources(*job, None).len() > REPAIRS_MAX {
@@ -157,7 +157,7 @@ impl ApplyContext<'_> {
             self.share_correction(owner, earlier, id);
         } else if let Some(first) = lineage.rerun_of
             && lineage.repairs.is_none()
-            && self.state.meta.version >= PLANS_VERSION
+            && self.state.has(since::PLANS)
             && !self.state.has_forgotten_repairs(first)
         {
             self.change_relatives(first, |own| {

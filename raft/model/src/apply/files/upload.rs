@@ -18,6 +18,7 @@ use crate::jobs::dependency::{Condition, Dependency};
 use crate::jobs::image;
 use crate::jobs::spec::JobSpec;
 use crate::limits;
+use crate::since;
 use crate::table::RecordKey;
 use crate::unit::{Millis, Timestamp};
 use crate::users::UserName;
@@ -60,7 +61,7 @@ impl ApplyContext<'_> {
                 if let Some(holder) = self.state.upload_needed_by(&user, id) {
                     let mut what = format!("{holder} needs this upload");
                     let is_kept = self.state.kept.has_upload(&user, id);
-                    if is_kept && self.state.meta.version >= 4 {
+                    if is_kept && self.state.has(since::KEPT_UPKEEP) {
                         what += "; goctl keep --remove-inputs JOB gives up all inputs but a sheet";
                     }
                     return Err(Rejection::Conflict { what });
@@ -270,7 +271,7 @@ impl ApplyContext<'_> {
         if is_due && upload.environment().map(|built| built.build) == build {
             upload.is_complete = !is_lost;
             upload.lost_at = is_lost.then_some(now);
-            if upload.content == Content::Results && self.state.meta.version >= 4 {
+            if upload.content == Content::Results && self.state.has(since::KEPT_UPKEEP) {
                 self.note_lost_batch(id, is_lost);
             }
             self.mark_dirty(RecordKey::Upload(user, id));

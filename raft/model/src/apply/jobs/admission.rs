@@ -14,6 +14,7 @@ use crate::jobs::spec::JobSpec;
 use crate::limits::{CLASSES_PER_USER_MAX, QUEUE_GRACE_PERIOD_MIN};
 use crate::projects::{DEFAULT, Queue};
 use crate::scheduling::class::JobClass;
+use crate::since;
 use crate::unit::{Bytes, Millis};
 use crate::users::UserName;
 use crate::users::secret::{SecretKind, SecretRef};
@@ -62,7 +63,7 @@ impl ApplyContext<'_> {
         self.check_project(by, spec)?;
         self.check_queue(by, spec)?;
         spec.set_version(self.state.meta.version);
-        check_warning_signal(spec, self.has_version_3())?;
+        check_warning_signal(spec, self.state.has(since::EARLY_WARNINGS))?;
         self.resolve_container(by, spec)?;
         self.resolve_images(by, spec)?;
         self.resolve_attachments(by, spec)?;
@@ -220,7 +221,7 @@ impl ApplyContext<'_> {
 /// Slurm accepts it, so nodes of version 3 send it after [`crate::limits::EARLY_WARNING_DELAY`].
 pub(in crate::apply) fn check_warning_signal(
     spec: &JobSpec,
-    has_version_3: bool,
+    may_be_early: bool,
 ) -> Result<(), Rejection> {
     if spec.has_ambiguous_exit() {
         let message = "with a checkpoint, say what exit code 0 means after this signal: add \
@@ -229,7 +230,7 @@ pub(in crate::apply) fn check_warning_signal(
         return Err(invalid("signal", message));
     }
     match spec.warning_signal {
-        _ if has_version_3 && spec.compat == Some(crate::jobs::spec::Compat::Slurm) => Ok(()),
+        _ if may_be_early && spec.compat == Some(crate::jobs::spec::Compat::Slurm) => Ok(()),
         Some(warning) if spec.time_limit.is_none_or(|limit| limit <= warning.before) => {
             let seconds = warning.before.0 / 1000;
             let message = format!("requires a time limit (--time) of more than {seconds} s");

@@ -27,6 +27,7 @@ use crate::projects::quota_usage;
 use crate::resource::{ResourceTime, Resources};
 use crate::scheduling::association::RuntimeSample;
 use crate::sessions::PortBinding;
+use crate::since;
 use crate::state::State;
 use crate::table::RecordKey;
 use crate::unit::{Millis, Timestamp};
@@ -223,7 +224,8 @@ impl ApplyContext<'_> {
             message: report.message,
             results: report.results,
             record: self
-                .has_version_3()
+                .state
+                .has(since::ATTEMPT_RECORDS)
                 .then(|| life_record(&spec, attempt).into()),
         };
         let previous = attempt.chain.is_some().then(|| attempt.clone());
@@ -305,7 +307,7 @@ impl ApplyContext<'_> {
             .map_or(result.placed_at, |started| started.at);
         self.release_share(&record, share, since, time_limit);
         self.record_usage(record);
-        if is_gang && task.id.index == 0 && self.has_version_3() {
+        if is_gang && task.id.index == 0 && self.state.has(since::WHOLE_GANGS) {
             self.record_gang_run(task.id.job, &result);
         }
         self.record_checkpoint(task.id, &mut result, backoff.is_some());
@@ -392,7 +394,7 @@ impl ApplyContext<'_> {
             QuotaSubject::Project(record.project.clone()),
         ];
         self.track_disk_usage(record.result.node, &subjects);
-        let gpus = if self.state.meta.version >= 2 {
+        let gpus = if self.state.has(since::GPU_HOURS) {
             record.gpu_time.0
         } else {
             0
@@ -479,7 +481,7 @@ impl ApplyContext<'_> {
         let message = format!("node {name} failed");
         for (id, has_lease) in tasks {
             // Heads of earlier versions end a gang without waiting for its node.
-            if has_lease || self.state.meta.version < 3 {
+            if has_lease || !self.state.has(since::WHOLE_GANGS) {
                 self.fail_lost_attempt(id, &message);
             } else {
                 self.stop_gang(id, &message);

@@ -14,6 +14,7 @@ use crate::jobs::index_set::IndexSet;
 use crate::jobs::signal::Signal;
 use crate::jobs::task::{Cancel, Task};
 use crate::limits;
+use crate::since;
 use crate::text::{truncated, truncated_to};
 use crate::unit::Millis;
 use crate::users::Role;
@@ -72,7 +73,7 @@ impl ApplyContext<'_> {
     /// Sends the signal to the tasks that were being stopped already. A cancellation without a
     /// signal of its own can be repeated without an effect.
     fn signal_again(&mut self, before: &Job, command: &CancelJobs) {
-        let is_wanted = command.signal != Signal::Kill && self.has_version_3();
+        let is_wanted = command.signal != Signal::Kill && self.state.has(since::STRICT_CONTROL);
         for task in before.tasks.values().filter(|_| is_wanted) {
             let first = before
                 .cancel_of(task)
@@ -150,7 +151,7 @@ impl ApplyContext<'_> {
             reason,
             ..cancel.clone()
         };
-        if cancel.by.as_ref() != Some(&job.owner) && self.state.meta.version >= 4 {
+        if cancel.by.as_ref() != Some(&job.owner) && self.state.has(since::FOREIGN_CANCELS) {
             self.update_array(job.id, |array| {
                 array
                     .foreign_cancel

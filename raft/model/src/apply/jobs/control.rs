@@ -20,6 +20,7 @@ use crate::jobs::life::Period;
 use crate::jobs::task::{Task, TaskState};
 use crate::limits;
 use crate::resource::ResourceTime;
+use crate::since;
 use crate::text::truncated_to;
 use crate::unit::Millis;
 use crate::users::{JobRole, Role, UserName};
@@ -56,7 +57,8 @@ impl ApplyContext<'_> {
         let Some(job) = self.controlled_job(id, &command.by, is_operator).cloned() else {
             return UpdateResult::NotFound;
         };
-        let is_requeue = command.action == ControlAction::Requeue && self.has_version_3();
+        let is_requeue =
+            command.action == ControlAction::Requeue && self.state.has(since::STRICT_CONTROL);
         // A rank that went on could finish, and its gang could then not start again.
         let named = command.tasks.as_ref().filter(|tasks| {
             !(is_requeue && job.is_gang() && job.tasks.keys().any(|index| tasks.contains(*index)))
@@ -89,7 +91,7 @@ impl ApplyContext<'_> {
             ControlAction::Suspend => needs_all || is_idle && job.pending_count() == 0,
             ControlAction::Requeue => needs_all || is_idle,
         };
-        if let Some(cause) = cause.filter(|_| is_refused && self.has_version_3()) {
+        if let Some(cause) = cause.filter(|_| is_refused && self.state.has(since::STRICT_CONTROL)) {
             return UpdateResult::Denied(cause);
         }
         let result = match command.action {
@@ -121,7 +123,7 @@ impl ApplyContext<'_> {
         let attempt = task.attempt()?;
         let limit = attempt
             .time_limit(&job.spec)
-            .filter(|_| self.has_version_3() && attempt.frozen_at().is_none());
+            .filter(|_| self.state.has(since::STRICT_CONTROL) && attempt.frozen_at().is_none());
         if let Some(cancel) = job.cancel_of(task) {
             Some(cancel.as_obstacle())
         } else if let Some(stop) = attempt.stop() {
@@ -182,7 +184,9 @@ impl ApplyContext<'_> {
         for (id, attempt) in &selection.attempts {
             let mut suspension = match attempt.suspension() {
                 Some(current)
-                    if current.role > role && current.resuming && self.has_version_3() =>
+                    if current.role > role
+                        && current.resuming
+                        && self.state.has(since::STRICT_CONTROL) =>
                 {
                     return Err(format!(
                         "{} has suspended it, and it is being resumed",
@@ -200,7 +204,7 @@ impl ApplyContext<'_> {
             let count = selection.attempts.len();
             if let Some(reserved) = self.renewed_reservation(job, *id, &suspension, count) {
                 (suspension.reserved, suspension.resuming) = (reserved, false);
-            } else if self.has_version_3() {
+            } else if self.state.has(since::STRICT_CONTROL) {
                 return Err("it has been suspended for as long as policy and quotas allow".into());
             }
             (suspension.by, suspension.role) = (command.by.clone(), role);
@@ -341,7 +345,7 @@ impl ApplyContext<'_> {
         let suspended_for = attempt.suspended_for(self.now());
         let period = attempt
             .frozen_at()
-            .filter(|_| self.has_version_3())
+            .filter(|_| self.state.has(since::ATTEMPT_RECORDS))
             .map(|from| Period {
                 from,
                 length: self.now().since(from),
@@ -401,7 +405,7 @@ impl ApplyContext<'_> {
             self.now(),
             must_end || self.state.policy.jobs.suspend_keeps_cpu,
         );
-        let is_cpu_uncharged = self.has_version_3();
+        let is_cpu_uncharged = self.state.has(since::ATTEMPT_RECORDS);
         self.emit(Event::AttemptSuspended {
             attempt: id.attempt(attempt.number),
             owner: job.owner.clone(),

@@ -15,12 +15,10 @@ use crate::jobs::index_set::IndexSet;
 use crate::jobs::spec::JobSpec;
 use crate::jobs::{FinishedJob, Job, Wait};
 use crate::limits::{EVALUATION_STEPS_MAX, SUBMIT_CONDITIONS_MAX};
+use crate::since;
 use crate::state::DependencyStatus;
 use crate::table::RecordKey;
 use crate::unit::Timestamp;
-
-/// Before this cluster version, a job that was not needed counts as failed.
-const UNNEEDED_JOBS_VERSION: u8 = 2;
 
 /// At submission.
 impl ApplyContext<'_> {
@@ -129,7 +127,7 @@ impl ApplyContext<'_> {
             let key = self.state.set_unsuccessful(job.id);
             self.mark_dirty(key);
         }
-        if self.state.meta.version >= UNNEEDED_JOBS_VERSION
+        if self.state.has(since::UNNEEDED_JOBS)
             && job.outcome == Outcome::DependencyFailed
             && self.state.awaits_absent_failure(&job.spec)
         {

@@ -14,6 +14,7 @@ use crate::jobs::spec::JobSpec;
 use crate::limits::UPDATE_SPEC_BYTES_MAX;
 use crate::projects::DEFAULT;
 use crate::resource::ResourceTime;
+use crate::since;
 use crate::table::RecordKey;
 use crate::unit::Millis;
 use crate::users::JobRole;
@@ -107,7 +108,7 @@ impl ApplyContext<'_> {
             self.check_satisfiable(owner, &largest)?;
         }
         if spec.time_limit != old.time_limit && job.pending_count() > 0 {
-            check_warning_signal(spec, self.has_version_3())?;
+            check_warning_signal(spec, self.state.has(since::EARLY_WARNINGS))?;
         }
         self.check_class_limit(owner, core::slice::from_ref(spec))?;
         match spec.heap_bytes().saturating_sub(old.heap_bytes()) {
@@ -124,7 +125,7 @@ impl ApplyContext<'_> {
         let cause = causes
             .into_iter()
             .next()
-            .filter(|_| is_all && self.has_version_3());
+            .filter(|_| is_all && self.state.has(since::STRICT_CONTROL));
         cause.map_or(Ok(()), Err)
     }
 

@@ -11,6 +11,7 @@ use crate::jobs::idle::IdleLevel;
 use crate::jobs::spec::JobSpec;
 use crate::jobs::task::Task;
 use crate::nodes::NodeStatus;
+use crate::since;
 use crate::state::State;
 
 impl State {
@@ -67,7 +68,7 @@ impl State {
             report.message.clear();
         }
         let is_cancelled = job.cancel_of(task).is_some();
-        if !is_cancelled && self.meta().version >= 3 && requeue_wins(task, report.outcome) {
+        if !is_cancelled && self.has(since::STRICT_CONTROL) && requeue_wins(task, report.outcome) {
             report.outcome = Outcome::Requeued;
             return;
         }
@@ -80,7 +81,7 @@ impl State {
                 Some(stop) => set_stopped(report, stop),
                 None => {
                     // Its node has described the earlier stop as a requeue.
-                    if stop.is_some() && self.meta().version >= 3 {
+                    if stop.is_some() && self.has(since::STRICT_CONTROL) {
                         report.message = "cancelled".into();
                     }
                     report.outcome = Outcome::Cancelled;
@@ -96,7 +97,7 @@ impl State {
         } else if let Some(stop) = stop.filter(|stop| stop.reason.outcome() == Outcome::Requeued)
             && job.is_gang()
             && !is_cancelled
-            && self.meta().version >= 2
+            && self.has(since::GANG_REQUEUES)
         {
             // A gang with a finished task could not start again.
             set_stopped(report, stop);

@@ -13,6 +13,7 @@ use crate::jobs::prefetch::{
     CHAIN_TASKS_MAX, Chain, Prefetch, Prefetched, SHORT_TASK, SHORT_TASKS_MIN,
 };
 use crate::jobs::task::{Task, TaskState};
+use crate::since;
 use crate::table::RecordKey;
 
 impl ApplyContext<'_> {
@@ -198,7 +199,7 @@ impl ApplyContext<'_> {
         } else {
             0
         };
-        if count != array.short_tasks && self.state.meta().version >= 2 {
+        if count != array.short_tasks && self.state.has(since::PREFETCHING) {
             self.update_array(job, |array| array.short_tasks = count);
         }
     }

@@ -10,6 +10,7 @@ use crate::jobs::assignment::NotStarted;
 use crate::jobs::attempt::{AttemptResult, Outcome};
 use crate::jobs::sizing::{AutoMemory, with_room_to_grow};
 use crate::jobs::spec::JobSpec;
+use crate::since;
 use crate::users::UserName;
 
 use crate::jobs::task::Task;
@@ -178,14 +179,14 @@ impl State {
     /// True if the attempt has ended at a stage for which the other ranks still wait.
     fn is_before_barrier(&self, job: &Job, cause: Option<NotStarted>) -> bool {
         let mut attempts = job.tasks.values().filter_map(Task::attempt);
-        self.meta().version >= 2
+        self.has(since::BARRIERS)
             && matches!(
                 cause,
                 Some(NotStarted::PrologFailed | NotStarted::LacksImage | NotStarted::Withheld)
             )
             && attempts.all(|attempt| {
                 // The barrier does not wait for a node that was down for a while.
-                let has_passed = self.meta().version >= 3 && attempt.started().is_some();
+                let has_passed = self.has(since::WHOLE_GANGS) && attempt.started().is_some();
                 !has_passed && !self.is_down(attempt.node)
             })
     }

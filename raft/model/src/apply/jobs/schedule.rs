@@ -18,6 +18,7 @@ use crate::jobs::schedule::{NextRun, Overlap, Run, RunResult, Schedule, Schedule
 use crate::jobs::spec::JobSpec;
 use crate::jobs::submitter::Submitter;
 use crate::limits;
+use crate::since;
 use crate::table::RecordKey;
 use crate::text::truncated;
 use crate::users::UserName;
@@ -142,7 +143,7 @@ impl ApplyContext<'_> {
             schedule: Some(schedule.name.clone()),
             ..Submitter::default()
         };
-        spec.submitter = (self.state.meta.version >= 3).then(|| submitter.into());
+        spec.submitter = self.state.has(since::SUBMITTERS).then(|| submitter.into());
         let id = JobId(self.state.meta.next_job);
         let submitted = self.submit_jobs(SubmitJobs {
             by: schedule.user.clone(),

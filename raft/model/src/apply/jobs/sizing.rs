@@ -14,6 +14,7 @@ use crate::jobs::spec::JobSpec;
 use crate::limits::{MEMORY_MAX, MEMORY_MIN};
 use crate::projects::quota_usage::cost_of;
 use crate::resource::Resources;
+use crate::since;
 use crate::state::State;
 use crate::table::RecordKey;
 use crate::unit::{Bytes, Millis};
@@ -176,7 +177,7 @@ impl State {
 impl ApplyContext<'_> {
     /// Records what an attempt has used, also without a sizing: a later job may have one.
     pub(super) fn learn_usage(&mut self, id: JobId, result: &AttemptResult) {
-        let Some(job) = self.state.job(id).filter(|_| self.state.meta.version >= 2) else {
+        let Some(job) = self.state.job(id).filter(|_| self.state.has(since::SIZING)) else {
             return;
         };
         let is_sized = job.spec.sizing.is_some();

@@ -20,6 +20,7 @@ use crate::jobs::spec::JobSpec;
 use crate::jobs::submitter::Submitter;
 use crate::limits;
 use crate::scheduling::blocked::BlockedReason;
+use crate::since;
 use crate::state::IdempotencyRecord;
 use crate::table::RecordKey;
 use crate::unit::Timestamp;
@@ -53,7 +54,10 @@ impl ApplyContext<'_> {
         let submitter = Submitter::record(self.submitting_job(), self.caller_lacks_read());
         for spec in &mut submit.specs {
             let version = self.state.meta().version;
-            let conflict = || spec.output_conflict_of_ranks().filter(|_| version >= 5);
+            let conflict = || {
+                spec.output_conflict_of_ranks()
+                    .filter(|_| version >= since::STRICT_SUCCESS)
+            };
             if let Some(error) = spec.first_error(version).or_else(conflict) {
                 return Err(invalid(&error.field, error.message));
             }

@@ -12,6 +12,7 @@ use crate::command::{Rejection, Reply, UpdateJobs, UpdateResult};
 use crate::id::JobId;
 use crate::jobs::Job;
 use crate::limits;
+use crate::since;
 use crate::text::truncated_to;
 use crate::users::{Role, UserName};
 
@@ -59,8 +60,10 @@ impl ApplyContext<'_> {
         if update.max_running.is_some() && job.is_gang() {
             return UpdateResult::Denied("all tasks of a gang run at once".into());
         }
-        let restarts =
-            || self.has_version_3() && job.tasks.values().any(|task| job.is_restarting(task));
+        let restarts = || {
+            self.state.has(since::STRICT_CONTROL)
+                && job.tasks.values().any(|task| job.is_restarting(task))
+        };
         if update.hold == Some(true) && job.pending_count() == 0 && !restarts() {
             return UpdateResult::NotPending;
         }
@@ -97,7 +100,7 @@ impl ApplyContext<'_> {
 
     /// Lets a job keep its age during a hold or a suspension. One that was never released has none.
     pub(super) fn keep_place(&mut self, job: &Job) {
-        if self.has_version_3() && job.held_by.is_none() {
+        if self.state.has(since::STRICT_CONTROL) && job.held_by.is_none() {
             self.update_job(job.id, |job| job.aged_since = job.aging_since());
         }
     }

@@ -11,6 +11,7 @@ use crate::command::{Command, Precondition, Rejection, ResultsChange};
 use crate::id::{AttemptRef, JobId};
 use crate::jobs::Job;
 use crate::jobs::confinement::refusal;
+use crate::since;
 use crate::state::State;
 use crate::users::caller::{Caller, Credential};
 use crate::users::permission::Subject;
@@ -84,7 +85,7 @@ impl ApplyContext<'_> {
         if let Command::RemoveSshKey(remove) = command
             && remove.user != caller.user
             && is_admin
-            && self.state.meta().version < 2
+            && !self.state.has(since::REMOVAL_OF_FOREIGN_KEYS)
         {
             return Err(forbidden(
                 "removing the key of another user needs cluster version 2".into(),
@@ -101,7 +102,7 @@ impl ApplyContext<'_> {
             other => matches!(other, Command::ChangeResults(_)),
         };
         // Results, images and analyses outlive the account of their owner.
-        if is_about_results && is_admin && self.state.meta().version >= 4 {
+        if is_about_results && is_admin && self.state.has(since::RESULTS_OF_FORMER_USERS) {
             return Ok(());
         }
         if let Command::ChangeResults(results) = command
@@ -150,12 +151,12 @@ impl ApplyContext<'_> {
             return None;
         };
         let job = self.state.calling_job(attempt);
-        job.filter(|_| self.state.meta().version >= 3)
+        job.filter(|_| self.state.has(since::SUBMITTERS))
     }
 
     /// True if the caller lacks the scope `read`, from the cluster version that records it.
     pub(in crate::apply) fn caller_lacks_read(&self) -> bool {
-        self.state.meta().version >= 3 && !self.has_scope(Scope::Read)
+        self.state.has(since::SUBMITTERS) && !self.has_scope(Scope::Read)
     }
 
     /// True if an account may act with a role: it has the role, and the caller's credential has the

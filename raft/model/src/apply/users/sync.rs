@@ -6,6 +6,7 @@ use crate::apply::cluster::policy::check_unix_account;
 use crate::apply::{ApplyContext, check_name, limit_exceeded, not_found};
 use crate::command::{ObjectKind, Rejection, Reply, SyncUser};
 use crate::limits;
+use crate::since;
 use crate::state::State;
 use crate::table::RecordKey;
 use crate::users::{ExternalIdentity, SignOnProof, SignOnSubject, User};
@@ -97,7 +98,7 @@ impl ApplyContext<'_> {
         if current.is_none() && self.state.users.size() >= limits::USERS_MAX {
             return Err(limit_exceeded("users", limits::USERS_MAX));
         }
-        if self.state.meta.version >= 3 {
+        if self.state.has(since::ACCOUNT_CHECKS) {
             self.state.check_sign_on(&sync)?;
         } else {
             self.state.check_account_source(&sync)?;

@@ -3,10 +3,11 @@
 use super::JobSpec;
 use crate::jobs::attempt::{ExitStatus, Outcome};
 use crate::jobs::retry::Cause;
+use crate::since;
 
 /// True if jobs that are submitted at this cluster version have the rules of this file.
 pub fn is_strict_version(cluster_version: u8) -> bool {
-    cluster_version >= 5
+    cluster_version >= since::STRICT_SUCCESS
 }
 
 impl JobSpec {

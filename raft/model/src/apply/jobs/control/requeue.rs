@@ -12,6 +12,7 @@ use crate::jobs::attempt::Outcome;
 use crate::jobs::control::StopReason;
 use crate::jobs::task::Task;
 use crate::limits;
+use crate::since;
 
 impl ApplyContext<'_> {
     pub(super) fn requeue(&mut self, selection: &Selection<'_>) -> Result<(), String> {
@@ -29,7 +30,7 @@ impl ApplyContext<'_> {
         let may_resume = job
             .suspended_by()
             .is_some_and(|role| role <= selection.role);
-        if result.is_ok() && job.is_gang() && may_resume && self.has_version_3() {
+        if result.is_ok() && job.is_gang() && may_resume && self.state.has(since::STRICT_CONTROL) {
             self.update_array(job.id, |array| array.suspended_by = None);
         }
         result
@@ -62,7 +63,7 @@ impl ApplyContext<'_> {
             } else {
                 limits::REQUEUES_MAX
             };
-            if count >= max && !self.has_version_3() {
+            if count >= max && !self.state.has(since::STRICT_CONTROL) {
                 return Err(format!(
                     "task {id} was requeued {count} times; use goctl rerun"
                 ));

@@ -6,6 +6,7 @@ use alloc::string::String;
 
 use crate::jobs::execution::Entrypoint;
 use crate::jobs::spec::{FieldError, JobSpec, Program, field_error};
+use crate::since;
 
 /// The limits of version 1.
 const WORDS_MAX: usize = 1_024;
@@ -30,13 +31,14 @@ impl JobSpec {
 
     /// The first field with a value that needs a later version than this, and that version.
     fn field_beyond(&self, version: u8) -> Option<(&'static str, u8)> {
-        if version < 2
+        if version < since::LARGE_REQUESTS
             && let Some(field) = self.field_beyond_version_1()
         {
-            return Some((field, 2));
+            return Some((field, since::LARGE_REQUESTS));
         }
         let keeps_only_checkpoints = self.keep_on().is_some_and(|on| on.paths.is_empty());
-        (version < 5 && keeps_only_checkpoints).then_some(("keep_on", 5))
+        let needed = since::CHECKPOINTS_ON_VOLUMES;
+        (version < needed && keeps_only_checkpoints).then_some(("keep_on", needed))
     }
 
     /// The first field with a value that version 1 rejects.
