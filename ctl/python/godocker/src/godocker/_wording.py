@@ -21,9 +21,9 @@ RERUN_FIELDS = {"only_tasks": "indices", "tasks": "indices", "changes": ""}
 
 # The form in which a head recommends a correction. A script is followed by "first".
 CORRECTION = (
-    r"goctl rerun --changed(?P<first> --with-consumers)? (?P<job>\d++|JOB)"
-    r"(?: (?P<script>[\w./-]+)(?= first))?+"
-    r"(?P<options>(?: --(?:upload PATH|each-row FILE|environment FILE|with-consumers))*+)"
+    r"goctl rerun --changed(?P<first> --with-consumers)? (?P<job>\d+|JOB)\b"
+    r"(?: (?P<script>[\w./-]+)(?= first))?"
+    r"(?P<options>(?: --(?:upload PATH|each-row FILE|environment FILE|with-consumers))*)"
     r"(?! [-'])"
 )
 # Any other command stays one for the shell, with its options.
