@@ -105,7 +105,7 @@ def test_kept_copy_of_version_3_is_repaired(release, data, site):
     unpack(site, release / "head1.tar.xz")
     content = scenario_3.COUNTS["0_liver/count"].encode()
     blobs = (site.root / "head1/uploads/user-dave").iterdir()
-    [blob] = [file for file in blobs if file.read_bytes() == content]
+    [blob] = [file for file in blobs if content in file.read_bytes()]
     blob.unlink()
     site.start("head1")
     start_stored(site, release, "process")
@@ -113,10 +113,12 @@ def test_kept_copy_of_version_3_is_repaired(release, data, site):
     [on_node] = site.root.glob(f"process1/attempts/{job}-0-1/work/out")
 
     def is_repaired():
-        site.request("head1", "dave", "GET", f"/jobs/{job}_0/files/content?path=work/out/count")
-        return blob.exists()
+        [kept] = [it for it in site.api("dave", "GET", "/kept")["items"] if it["job"] == int(job)]
+        return kept["state"] == "kept" and kept["kept_at"] != before["kept_at"]
 
-    wait_until(is_repaired, "the blob is back")
+    [before] = [it for it in data["view_3"]["dave /kept"]["items"] if it["job"] == int(job)]
+    site.request("head1", "dave", "GET", f"/jobs/{job}_0/files/content?path=work/out/count")
+    wait_until(is_repaired, "it has a new copy")
     shutil.rmtree(on_node)
     scenario_3.check_results(site, data["jobs_3"])
 

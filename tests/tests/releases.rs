@@ -33,3 +33,8 @@ fn stored_data_opens_after_a_purge() -> anyhow::Result<()> {
 fn stored_data_opens_from_backups() -> anyhow::Result<()> {
     pytest("test_data.py::test_backup_is_restored")
 }
+
+#[test]
+fn stored_data_is_repaired() -> anyhow::Result<()> {
+    pytest("test_data.py::test_kept_copy_of_version_3_is_repaired")
+}
