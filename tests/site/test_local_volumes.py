@@ -190,24 +190,26 @@ def test_what_was_trusted_is_compared_once_the_trust_ends(site):
     assert study() == "b"
 
 
-def test_trusted_volume_hides_no_swapped_folder_on_another(site):
+@pytest.mark.parametrize("swapped", ["loose", "strict"])
+def test_swapped_output_folder_is_noticed_beside_a_trusted_volume(site, swapped):
     def study(text):
-        outputs = ["--output", "n:loose/res/n", "--output", "n:strict/res/n"]
-        site.run("--study", "two", "--watch", "none", *outputs, "--wrap", f"echo {text} >n")
-        return site.on("process1", "cat strict/res/n").strip()
+        outputs = ["--output", f"n:loose/{swapped}/n", "--output", f"n:strict/{swapped}/n"]
+        site.run("--study", swapped, "--watch", "none", *outputs, "--wrap", f"echo {text} >n")
+        return site.on("process1", f"cat {folder}/n").strip()
 
+    folder = f"{swapped}/{swapped}"
     site.volume("loose", "--rw", "--trust-times", nodes=["process1"])
     site.volume("strict", "--rw", nodes=["process1"])
     for name in "loose", "strict":
         site.wait_volume(name, nodes=["process1"])
     assert study("old") == "old"
-    site.on("process1", "mv strict/res strict/old")
+    site.on("process1", f"mv {folder} {folder}.old")
     assert study("new") == "new"
     jobs = site.goctl("alice", "ps", "--all", "-q")
-    site.on("process1", "touch strict/other")
+    site.on("process1", f"touch {swapped}/other")
     assert study("new") == "new"
     assert site.goctl("alice", "ps", "--all", "-q") == jobs
-    site.on("process1", "rm -r strict/res; mv strict/old strict/res")
+    site.on("process1", f"rm -r {folder}; mv {folder}.old {folder}")
     assert study("new") == "new"
 
 

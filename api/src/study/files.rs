@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::files::record::VolumeFilesQuery;
 use futures_util::{StreamExt, stream};
-use model::files::fingerprint::{AskedPath, Detail, ExpectedInputs, Fingerprint, folder_id};
+use model::files::fingerprint::{
+    AskedPath, Detail, ExpectedInputs, Fingerprint, mark_of_folder, mark_of_times,
+};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Location, VolumePath};
 use model::files::volume_view::Sharing;
@@ -90,6 +92,8 @@ struct Path {
     usage: Use,
     /// The position of its step.
     step: usize,
+    /// True if several tasks may use it.
+    is_shared: bool,
 }
 
 /// The paths on volumes that a task fetches.
@@ -250,6 +254,7 @@ impl Paths {
     pub(super) fn add(&mut self, step: &JobSpec, text: &str, usage: Use) -> Result<usize, Error> {
         let key = (text.trim_end_matches('/').to_owned(), usage);
         if let Some(position) = self.positions.get(&key) {
+            self.all[*position].is_shared = true;
             return Ok(*position);
         }
         self.bytes += text.len();
@@ -261,9 +266,15 @@ impl Paths {
             text: key.0.clone(),
             usage,
             step: self.steps.len(),
+            is_shared: false,
         });
         self.positions.insert(key, self.all.len() - 1);
         Ok(self.all.len() - 1)
+    }
+
+    /// Notes that a path is the same for each row, however many there are now.
+    pub(super) fn share(&mut self, position: usize) {
+        self.all[position].is_shared = true;
     }
 
     /// Ends the current step, which takes or awaits all tasks of the steps `after`.
@@ -362,6 +373,7 @@ impl Paths {
             } else {
                 file.fingerprint = path.judge(step, &found)?;
                 if let Fingerprint::Found {
+                    digest,
                     changed_at,
                     folders_changed_at,
                     folder,
@@ -375,10 +387,12 @@ impl Paths {
                         file.is_edited = end.is_some_and(|end| is_after(changed_at, *end));
                         file.changed_at = u64::try_from(changed_at / 1_000_000).unwrap_or(0);
                         file.has_entries = has_entries;
-                        if !file.trusts_times {
+                        file.mark = if file.trusts_times && !path.is_shared {
+                            Some(mark_of_times(&path.text, digest))
+                        } else {
                             let volume = VolumePath::split(&path.text).volume;
-                            file.folder = folder.map(|folder| folder_id(volume, folder));
-                        }
+                            folder.map(|folder| mark_of_folder(volume, folder))
+                        };
                         file.is_read = overlaps.read.contains(&path.text);
                     } else {
                         all.add_change(&path, changed_at);

@@ -202,13 +202,13 @@ impl Outcomes {
                 if let Verdict::Reuse(place) = *verdict
                     && let Some(job) = self.jobs.get(&place.job)
                     && is_after(volumes.folders_changed_at, job.submitted_at)
-                    && self.outcome(place) == Outcome::Succeeded
+                    && matches!(self.outcome(place), Outcome::Succeeded | Outcome::Lost)
                     && !self.has_other_folders.contains_key(&place)
-                    && let folders = study.output_folders(task)
-                    && !folders.is_empty()
+                    && let marks = study.output_marks(task)
+                    && !marks.is_empty()
                 {
                     // The one task of a gang has the outputs of all its ranks.
-                    suspects.push((place, job.spec.width().max(1), folders));
+                    suspects.push((place, job.spec.width().max(1), marks));
                 }
             }
         }
@@ -224,11 +224,11 @@ impl Outcomes {
                 .final_attempts(&ranks)
                 .await?
                 .into_iter();
-            for (place, width, folders) in part {
+            for (place, width, marks) in part {
                 let own = attempts.by_ref().take(*width as usize);
                 let results = own.filter_map(|attempt| attempt?.results);
-                let recorded = BTreeSet::from_iter(results.flat_map(|it| it.output_folders));
-                let is_other = !folders.is_subset(&recorded);
+                let recorded = BTreeSet::from_iter(results.flat_map(|it| it.output_marks));
+                let is_other = !marks.is_subset(&recorded);
                 self.has_other_folders.insert(*place, is_other);
                 has_found |= is_other;
             }

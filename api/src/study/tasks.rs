@@ -99,14 +99,18 @@ pub(super) fn describe(
         Some(staging) if !spec.only_waits(index) => &staging.outputs[..],
         Some(_) | None => &[],
     };
-    for output in outputs {
-        let output = row.output(output).map_err(refuse)?;
+    for template in outputs {
+        let output = row.output(template).map_err(refuse)?;
         if let Some(path) = output.path_on_volume() {
             let usage = match output.has_wildcard_name() {
                 true => Use::OutputFolder,
                 false => Use::Output,
             };
-            task.outputs.push(paths.add(spec, &path, usage)?);
+            let position = paths.add(spec, &path, usage)?;
+            if !template.may_be_own(&output, spec) {
+                paths.share(position);
+            }
+            task.outputs.push(position);
         }
     }
     for text in step.watch.iter().flatten() {

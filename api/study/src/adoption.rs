@@ -49,7 +49,7 @@ pub fn adopt(study: &Declaration, steps: &[Adopted]) -> Keys {
             record.place = *place;
             record.recipe = recipe;
             record.is_mixed = false;
-            record.accepted_folders = Some(study.output_folders(task));
+            record.accepted_marks = Some(study.output_marks(task));
             for (taken, identity) in task.takes.iter().zip(&mut record.taken) {
                 let producer = &study.steps[taken.step];
                 let has_its_row = |at: &usize| producer.tasks[*at].row == task.row;

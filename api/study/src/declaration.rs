@@ -104,8 +104,9 @@ pub struct File {
     pub fingerprint: Option<Digest>,
     /// For an input: true if only its content, its size and its time count.
     pub trusts_times: bool,
-    /// For an output: stands for the folder that has it, if that can be told from any other.
-    pub folder: Option<u64>,
+    /// For an output: differs from what its task has recorded if another folder has taken the place
+    /// of one above it.
+    pub mark: Option<u64>,
     /// For an output: true if it has changed in any way since its step has ended.
     pub is_edited: bool,
     /// When it has last changed in any way, in milliseconds.
@@ -117,10 +118,10 @@ pub struct File {
 }
 
 impl Declaration {
-    /// The [`File::folder`] of each output of a task, once.
-    pub fn output_folders(&self, task: &Task) -> BTreeSet<u64> {
+    /// The [`File::mark`] of each output of a task, once.
+    pub fn output_marks(&self, task: &Task) -> BTreeSet<u64> {
         let outputs = task.outputs.iter().map(|file| &self.files[*file]);
-        outputs.filter_map(|file| file.folder).collect()
+        outputs.filter_map(|file| file.mark).collect()
     }
 
     /// True if no step takes the results of this one.

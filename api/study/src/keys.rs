@@ -54,8 +54,8 @@ pub(crate) struct Record {
     pub(crate) is_transient: bool,
     /// True if a folder among its outputs may also have files that a fresh run would not write.
     pub(crate) is_mixed: bool,
-    /// The [`crate::Declaration::output_folders`] that the user has accepted in place of its own.
-    pub(crate) accepted_folders: Option<BTreeSet<u64>>,
+    /// The [`crate::Declaration::output_marks`] that the user has accepted in place of its own.
+    pub(crate) accepted_marks: Option<BTreeSet<u64>>,
 }
 
 /// The task that has run.

@@ -135,14 +135,14 @@ impl<'a> Pass<'a> {
                         accepted.insert(found.recipe);
                     }
                     self.keep_fingerprints(task, &mut record, found);
-                    record.accepted_folders.clone_from(&found.accepted_folders);
+                    record.accepted_marks.clone_from(&found.accepted_marks);
                     if step.accepts_files {
                         accepted_inputs.extend(self.changed_inputs(task, &record, found));
                         let is_moved = self.has_other_folders(task, found);
                         let edited = self.outputs(task).filter(|it| it.is_edited || is_moved);
                         accepted_inputs.extend(edited.map(|file| file.path.clone()));
                         if is_moved {
-                            record.accepted_folders = Some(self.study.output_folders(task));
+                            record.accepted_marks = Some(self.study.output_marks(task));
                         }
                     }
                     record.run = found.run;
@@ -215,8 +215,8 @@ impl<'a> Pass<'a> {
 
     /// True if another folder has taken the place of one above the outputs of a run.
     fn has_other_folders(&self, task: &Task, old: &Record) -> bool {
-        match &old.accepted_folders {
-            Some(known) => !self.study.output_folders(task).is_subset(known),
+        match &old.accepted_marks {
+            Some(known) => !self.study.output_marks(task).is_subset(known),
             None => self.runs.has_other_folders(old.place),
         }
     }
@@ -328,7 +328,7 @@ impl<'a> Pass<'a> {
             version: self.new.version,
             is_transient: step.writes_outside || step.order == Order::Always,
             is_mixed: self.outputs(task).any(|file| file.has_entries),
-            accepted_folders: None,
+            accepted_marks: None,
         }
     }
 
@@ -522,7 +522,7 @@ impl<'a> Pass<'a> {
                 old.run == new.run
                     && old.recipe == new.recipe
                     && old.inputs == new.inputs
-                    && old.accepted_folders == new.accepted_folders
+                    && old.accepted_marks == new.accepted_marks
             };
             let mut outputs = step.tasks.iter().flat_map(|task| &task.outputs);
             // The time of the new version records that such an edit is accepted.

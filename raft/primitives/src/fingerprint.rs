@@ -30,6 +30,13 @@ impl Detail {
         (u128::from_be_bytes(one) ^ u128::from_be_bytes(other)) & self.mask() == 0
     }
 
+    /// Equal for digests that differ at most in the details after this one.
+    pub fn shorten(self, digest: [u8; 16]) -> u64 {
+        let bits = u128::from_be_bytes(digest) & self.mask();
+        let [high, low] = [bits >> 64, bits & u128::from(u64::MAX)];
+        u64::try_from(high ^ low).unwrap_or_default()
+    }
+
     fn mask(self) -> u128 {
         match self {
             Detail::Content => (1 << CONTENT_BITS) - 1,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::files::fingerprint::{InputsDigest, folder_id};
+use model::files::fingerprint::{InputsDigest, mark_of_folder, mark_of_times};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Input, VolumePath};
 use safepath::Root;
@@ -51,28 +51,31 @@ impl Transfer {
         Ok(read)
     }
 
-    /// See [`model::files::results::Results::output_folders`]. Blocks.
-    pub(crate) fn output_folders(
+    /// See [`model::files::results::Results::output_marks`]. Blocks.
+    pub(crate) fn output_marks(
         &self,
         cache: Option<&Arc<UploadCache>>,
     ) -> Result<Vec<u64>, TransferError> {
         let entry = self.entry(cache)?;
+        let spec = &self.assignment.spec;
         let mut all = BTreeSet::new();
-        for output in self
-            .assignment
-            .spec
-            .staging
-            .iter()
-            .flat_map(|it| &it.outputs)
-        {
-            let Some(path) = self.row(&entry).output(output)?.path_on_volume() else {
+        for template in spec.staging.iter().flat_map(|it| &it.outputs) {
+            let output = self.row(&entry).output(template)?;
+            let Some(path) = output.path_on_volume() else {
                 continue;
             };
             let place = VolumePath::split(&path);
-            let volume = self.volume(place.volume, true)?;
-            let own = volume.survey(|it| output_folder(it, place.path.trim_end_matches('/')));
-            let own = own.map_err(describe)?;
-            all.extend(own.map(|folder| folder_id(place.volume, folder)));
+            let below = place.path.trim_end_matches('/');
+            let marks = self.volume(place.volume, true)?.survey(|survey| {
+                let folder = output_folder(survey, below);
+                all.extend(folder.map(|folder| mark_of_folder(place.volume, folder)));
+                if template.may_be_own(&output, spec)
+                    && let Ok(sum) = Sum::unread(survey, below)
+                {
+                    all.insert(mark_of_times(&path, sum.digest()));
+                }
+            });
+            marks.map_err(describe)?;
         }
         Ok(all.into_iter().collect())
     }

@@ -48,10 +48,19 @@ pub enum Fingerprint {
     Unreadable(String),
 }
 
-/// Tells the `folder` of a fingerprint from those of other volumes, which can have equal inodes.
-pub fn folder_id(volume: &str, folder: u64) -> u64 {
-    let with_byte = |id: u64, byte| id.wrapping_mul(31).wrapping_add(u64::from(byte));
-    volume.bytes().fold(folder, with_byte)
+/// Marks where an output lies, by the `folder` of its fingerprint. Other volumes can have its inode.
+pub fn mark_of_folder(volume: &str, folder: u64) -> u64 {
+    mix(volume, folder)
+}
+
+/// Marks the output at `VOLUME/PATH` by the names, sizes and times of its files.
+pub fn mark_of_times(path: &str, digest: [u8; 16]) -> u64 {
+    mix(path.trim_end_matches('/'), Detail::Times.shorten(digest))
+}
+
+fn mix(text: &str, number: u64) -> u64 {
+    let with_byte = |all: u64, byte| all.wrapping_mul(31).wrapping_add(u64::from(byte));
+    text.bytes().fold(number, with_byte)
 }
 
 /// Stands for the digests of all paths that one task reads on volumes, in their order.

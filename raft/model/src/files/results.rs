@@ -45,16 +45,17 @@ pub struct Results {
     /// What it has fetched from volumes, and then what it has watched there, if that is known.
     #[serde(default, with = "versioned::Since::<5>")]
     pub inputs: Option<super::fingerprint::InputsDigest>,
-    /// In a study: the [`super::fingerprint::folder_id`] of each folder that has an output.
+    /// In a study: the [`super::fingerprint::mark_of_folder`] of each output on a volume, and the
+    /// [`super::fingerprint::mark_of_times`] of those that the task may have to itself.
     #[serde(default, with = "versioned::Since::<5>")]
-    pub output_folders: Vec<u64>,
+    pub output_marks: Vec<u64>,
 }
 
 impl Results {
     /// Removes what exceeds the limits.
     pub fn truncate(&mut self) {
         self.steps.truncate(INIT_STEPS_MAX);
-        self.output_folders.truncate(JOB_OUTPUTS_MAX);
+        self.output_marks.truncate(2 * JOB_OUTPUTS_MAX);
         if let Some(Err(cause)) = &mut self.checkpoint {
             *cause = truncated(core::mem::take(cause));
         }

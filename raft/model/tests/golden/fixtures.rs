@@ -295,7 +295,7 @@ pub(crate) fn step_result() -> InitStepResult {
 fn results() -> Box<Results> {
     Box::new(Results {
         inputs: None,
-        output_folders: Vec::new(),
+        output_marks: Vec::new(),
         published: None,
         checkpoint: None,
         json: r#"{"auc":0.93}"#.into(),

@@ -82,7 +82,7 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
     samples.put("study.edit_task", &change, &form());
     let results = model::files::results::Results {
         inputs: Some(model::files::fingerprint::InputsDigest::default().then([5; 16])),
-        output_folders: vec![6],
+        output_marks: vec![6],
         ..Default::default()
     };
     samples.put("study.inputs_digest", &results, &form());

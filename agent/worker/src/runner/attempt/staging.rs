@@ -342,16 +342,16 @@ impl AttemptRunner {
                     let copied =
                         transfer.copy_outputs(outcome, &exit, &secrets, uploads.as_ref())?;
                     if is_step && copied.result.is_ok() {
-                        return Ok((copied, transfer.output_folders(uploads.as_ref())?));
+                        return Ok((copied, transfer.output_marks(uploads.as_ref())?));
                     }
                     Ok((copied, Vec::new()))
                 };
-                let (copied, folders) = match self.transfer(limit, copy).await? {
+                let (copied, marks) = match self.transfer(limit, copy).await? {
                     Ok(copied) => copied,
                     Err(error) => return Some(Err(error)),
                 };
-                if !folders.is_empty() {
-                    self.exit.results.get_or_insert_default().output_folders = folders;
+                if !marks.is_empty() {
+                    self.exit.results.get_or_insert_default().output_marks = marks;
                 }
                 for note in copied.notes {
                     Box::pin(self.log_error(format!("goagent: {note}"))).await;
