@@ -6,6 +6,7 @@ use api_types::cluster::safety as api;
 use model::cluster::policy::JobApi;
 use model::cluster::safety::SafetyPolicy;
 use model::files::volume_view::VolumeLack;
+use model::since;
 use model::users::{Role, User};
 use model::{Command, State};
 
@@ -153,7 +154,7 @@ pub(crate) fn to_api(policy: &SafetyPolicy) -> api::SafetyPolicy {
 
 /// True once an administrator can change the safety policy.
 pub(crate) fn has_policy(state: &State) -> bool {
-    state.meta().version >= SafetyPolicy::VERSION
+    state.has(since::SAFETY_POLICY)
 }
 
 /// Describes the accounts that have one user ID, unless one identity provider has given it to both.

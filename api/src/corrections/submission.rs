@@ -7,7 +7,6 @@ use api_types::jobs::rerun::{PlannedJob, RerunPlan};
 use corrections::plan::{NewJob, Plan};
 use model::command::{IdempotencyKey, ResultsChange};
 use model::files::kept::KeepRequest;
-use model::files::share::ALL_VERSIONS;
 use model::jobs::dependency::Parent;
 use model::jobs::spec::JobSpec;
 use model::since;
@@ -46,7 +45,7 @@ pub(super) async fn submit(
         {
             response
                 .notes
-                .push(match state.meta().version >= ALL_VERSIONS {
+                .push(match state.has(since::SHARED_CORRECTIONS) {
                     true => {
                         format!("job {earlier} is shared, and its guests see its correction too")
                     }

@@ -12,6 +12,7 @@ use model::command::{AuditedCommand, ResultsChange};
 use model::history::accounting::{AuditChange, AuditDetails};
 use model::id::EntryMeta;
 use model::jobs::Job;
+use model::since;
 use model::users::permission::Subject;
 use model::{Command, JobId, LogIndex, RecordKey, State};
 use serde_json::Value;
@@ -43,7 +44,7 @@ impl Caller {
     /// Adds the caller, the request and its effects to a command.
     pub(crate) async fn audited_with_details(&self, command: Command) -> Result<Command, Error> {
         let state = self.service.state();
-        if state.meta().version < AuditDetails::VERSION {
+        if !state.has(since::AUDIT_DETAILS) {
             return Ok(self.audited(command));
         }
         let mut recorder = Recorder::default();

@@ -20,7 +20,7 @@ pub const FULL_JOB_API: u8 = 2;
 pub const REMOVAL_OF_FOREIGN_KEYS: u8 = 2;
 /// Requests have higher limits, scratch space and any entrypoint.
 pub const LARGE_REQUESTS: u8 = 2;
-/// The scheduler promotes jobs that have waited too long.
+/// The log records the promotions of jobs that have waited too long.
 pub const LONGEST_WAIT: u8 = 2;
 /// A node commits that an attempt has reached its time limit.
 pub const COMMITTED_TIMEOUTS: u8 = 3;
@@ -35,6 +35,8 @@ pub const WHOLE_GANGS: u8 = 3;
 pub const EARLY_WARNINGS: u8 = 3;
 /// A job records the job, schedule or token that has submitted it.
 pub const SUBMITTERS: u8 = 3;
+/// The results of a job leave out its uploads.
+pub const UPLOADS_BESIDE_RESULTS: u8 = 3;
 /// Images are stored and pinned.
 pub const STORED_IMAGES: u8 = 3;
 /// Nodes report the volumes that they see.
@@ -53,7 +55,7 @@ pub const KEPT_UPKEEP: u8 = 4;
 pub const RESULTS_OF_FORMER_USERS: u8 = 4;
 /// An array records that another user has cancelled tasks.
 pub const FOREIGN_CANCELS: u8 = 4;
-/// Studies, and the comparison of inputs.
+/// Studies, and the comparison and prefetching of inputs.
 pub const STUDIES: u8 = 5;
 /// The rules of success in `jobs/spec/success.rs`, and one writer for each output of a gang.
 pub const STRICT_SUCCESS: u8 = 5;
@@ -65,3 +67,9 @@ pub const DEFAULT_PROJECT_RESETS: u8 = 5;
 pub const VOLUME_TARGETS: u8 = 5;
 /// Heads answer the calls of a full node.
 pub const FULL_DISK_CALLS: u8 = 5;
+/// A change of guests applies to all corrections of a job.
+pub const SHARED_CORRECTIONS: u8 = 5;
+/// See [`crate::cluster::safety::SafetyPolicy`].
+pub const SAFETY_POLICY: u8 = 5;
+/// The audit log records what a request has changed.
+pub const AUDIT_DETAILS: u8 = 5;

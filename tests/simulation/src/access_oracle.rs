@@ -3,14 +3,14 @@
 use anyhow::{Result, ensure};
 use model::command::ResultsChange;
 use model::files::kept::KeptJob;
-use model::files::share::ALL_VERSIONS;
+use model::since;
 use model::{Command, JobId, State};
 
 /// Checks the state after a command that was not rejected.
 pub(crate) fn check(command: &Command, state: &State) -> Result<()> {
     match command {
         Command::Audited(audited) => check(&audited.command, state)?,
-        Command::ChangeResults(results) if state.meta().version >= ALL_VERSIONS => {
+        Command::ChangeResults(results) if state.has(since::SHARED_CORRECTIONS) => {
             if let ResultsChange::Unshare(guest) = &results.change {
                 let newest = state.newest_version_of(results.job);
                 for (owner, job, share) in state.shares() {

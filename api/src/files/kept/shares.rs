@@ -3,8 +3,9 @@
 use api_types::files::kept::KeptQuery;
 use api_types::files::share::{GuestsRequest, Share, ShareList};
 use model::command::ResultsChange;
-use model::files::share::{self, ALL_VERSIONS, GUESTS_MAX};
+use model::files::share::{self, GUESTS_MAX};
 use model::jobs::study::StepName;
+use model::since;
 use model::users::{Role, UserName};
 use model::{JobId, State};
 
@@ -131,7 +132,7 @@ pub(crate) async fn change_guests(
     }
     for guest in request.remove.into_iter().map(UserName) {
         let mut jobs = vec![job];
-        if state.meta().version < ALL_VERSIONS {
+        if !state.has(since::SHARED_CORRECTIONS) {
             let shares = state.shared_versions(&owner, job).into_iter();
             jobs = shares.map(|(version, _)| version).collect();
         }

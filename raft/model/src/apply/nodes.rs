@@ -99,7 +99,9 @@ impl ApplyContext<'_> {
                 Arc::make_mut(&mut self.state.policy).jobs.job_api = JobApi::Confined;
                 self.mark_dirty(RecordKey::Policy);
             }
-            if !self.state.has(since::SUBMITTERS) && version >= since::SUBMITTERS {
+            if !self.state.has(since::UPLOADS_BESIDE_RESULTS)
+                && version >= since::UPLOADS_BESIDE_RESULTS
+            {
                 self.state.meta.last_job_of_version_2 = self.state.meta.next_job.saturating_sub(1);
             }
             self.state.meta.version = version;

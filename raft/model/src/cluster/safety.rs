@@ -19,9 +19,6 @@ pub struct SafetyPolicy {
 }
 
 impl SafetyPolicy {
-    /// The cluster version that has this policy.
-    pub const VERSION: u8 = 5;
-
     /// That of a new cluster.
     pub fn initial() -> SafetyPolicy {
         SafetyPolicy {

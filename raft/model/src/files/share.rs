@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::jobs::study::StepName;
 use crate::users::UserName;
 
-/// From this cluster version on, a change of guests applies to all corrections of a job.
-pub const ALL_VERSIONS: u8 = 5;
 /// Shared jobs of one owner.
 pub const SHARED_JOBS_PER_USER_MAX: usize = 5_000;
 /// The versions of a step that stay shared, which are those that its study remembers.

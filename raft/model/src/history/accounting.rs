@@ -104,11 +104,6 @@ pub struct AuditDetails {
     pub omitted: u32,
 }
 
-impl AuditDetails {
-    /// The cluster version that records them.
-    pub const VERSION: u8 = 5;
-}
-
 /// The change of one field of an object. It contains no secret.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AuditChange {

@@ -6,11 +6,10 @@ use alloc::vec::Vec;
 
 use crate::apply::{ApplyContext, limit_exceeded};
 use crate::command::Rejection;
-use crate::files::share::{
-    ALL_VERSIONS, GUESTS_MAX, SHARED_JOBS_PER_USER_MAX, SHARED_VERSIONS_MAX,
-};
+use crate::files::share::{GUESTS_MAX, SHARED_JOBS_PER_USER_MAX, SHARED_VERSIONS_MAX};
 use crate::id::JobId;
 use crate::jobs::study::StepName;
+use crate::since;
 use crate::table::RecordKey;
 use crate::users::UserName;
 
@@ -25,7 +24,7 @@ impl ApplyContext<'_> {
     ) -> Result<(), Rejection> {
         self.user(guest)?;
         let step = self.state.step_of(owner, job).or(step);
-        let mut jobs = match self.state.meta.version >= ALL_VERSIONS {
+        let mut jobs = match self.state.has(since::SHARED_CORRECTIONS) {
             true => self.state.versions_of(job),
             false => BTreeSet::from([self.state.original_of(job)]),
         };
@@ -57,7 +56,7 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn unshare(&mut self, owner: &UserName, job: JobId, guest: &UserName) {
-        let jobs = match self.state.meta.version >= ALL_VERSIONS {
+        let jobs = match self.state.has(since::SHARED_CORRECTIONS) {
             true => {
                 let shares = self.state.shared_versions(owner, job);
                 Vec::from_iter(shares.into_iter().map(|(job, _)| job))
@@ -103,7 +102,7 @@ impl ApplyContext<'_> {
 
     /// Gives a correction the guests of the job that it corrects.
     pub(super) fn share_correction(&mut self, owner: &UserName, earlier: JobId, job: JobId) {
-        if self.state.meta.version >= ALL_VERSIONS
+        if self.state.has(since::SHARED_CORRECTIONS)
             && let Some(share) = self.state.share_of(owner, earlier).cloned()
             && self.may_share_more(owner, 1)
         {

@@ -9,6 +9,7 @@ use crate::command::{AuditedAction, AuditedCommand, Rejection, Reply};
 use crate::history::accounting::{Actor, AuditChange, AuditDetails, AuditEvent, AuditResult};
 use crate::id::JobId;
 use crate::limits;
+use crate::since;
 use crate::text::truncated_to;
 use crate::users::caller::Credential;
 
@@ -40,7 +41,7 @@ impl ApplyContext<'_> {
                 first,
                 count,
                 replayed: false,
-            }) if self.state.meta.version >= AuditDetails::VERSION => {
+            }) if self.state.has(since::AUDIT_DETAILS) => {
                 details.changes.push(submission(first, count));
             }
             Ok(_) => {}
