@@ -17,7 +17,7 @@ use model::store::FinishedJobQuery;
 use model::users::UserName;
 use model::{JobId, Millis, State, row};
 
-use self::facts::{Run, is_failure};
+use self::facts::{Case, is_failure};
 use self::shared::{Population, Task};
 use super::record::{JobRecord, StoredJob};
 use super::tasks::Samples;
@@ -101,7 +101,7 @@ fn run_of(
     owner: &UserName,
     spec: &JobSpec,
     attempt: AttemptResult,
-) -> Run {
+) -> Case {
     let mut spec = spec.clone();
     if owner == caller.name() {
         spec.env.extend(
@@ -113,7 +113,7 @@ fn run_of(
     } else if spec.compat == Some(Compat::Slurm) {
         spec.env.clear();
     }
-    Run { id, spec, attempt }
+    Case { id, spec, attempt }
 }
 
 async fn last_attempt(
@@ -134,7 +134,7 @@ async fn read_similar(
     caller: &Caller,
     state: &State,
     record: &JobRecord<'_>,
-) -> Result<Vec<Run>, Error> {
+) -> Result<Vec<Case>, Error> {
     let spec = record.spec();
     let stem = spec.name_stem();
     let own = match &record.job {
@@ -164,7 +164,7 @@ async fn read_similar(
             && job.spec.name_stem() == stem
             && (repository(&job.spec) == repository(spec) || job.spec.program == spec.program)
     };
-    let mut runs: Vec<Run> = Vec::new();
+    let mut runs: Vec<Case> = Vec::new();
     for _ in 0..PAGES_MAX {
         let page = caller.service.store().finished_jobs(query.clone()).await?;
         for job in page.jobs {
@@ -176,7 +176,7 @@ async fn read_similar(
             {
                 runs.push(run_of(caller, job.id, &job.owner, &job.spec, attempt));
             }
-            if runs.len() >= SIMILAR_MAX && runs.iter().any(Run::has_succeeded) {
+            if runs.len() >= SIMILAR_MAX && runs.iter().any(Case::has_succeeded) {
                 return Ok(runs);
             }
         }

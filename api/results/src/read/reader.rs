@@ -44,7 +44,7 @@ pub struct Reader {
     late: Streams,
     content: Content,
     /// The attempts of the batch for which the node is not the only source.
-    plans: BTreeMap<AttemptId, Plan>,
+    other_sources: BTreeMap<AttemptId, OtherSource>,
     publications: Publications,
     /// The attempts of the batch that have some of the path on a volume.
     volumes: BTreeMap<AttemptId, Result<Box<VolumeMerge>, ReadError>>,
@@ -52,7 +52,7 @@ pub struct Reader {
     reading: Option<AttemptId>,
 }
 
-enum Plan {
+enum OtherSource {
     Merge(Box<Merge>),
     Fallback(Fallback),
 }
@@ -119,7 +119,7 @@ impl Reader {
             nodes: Streams::new(results),
             late: Streams::new(results),
             content: Content::new(results),
-            plans: BTreeMap::new(),
+            other_sources: BTreeMap::new(),
             publications: Publications::new(results),
             volumes: BTreeMap::new(),
             reading: None,
@@ -147,7 +147,7 @@ impl Reader {
         if !resumes {
             self.request.query.resume = None;
         }
-        self.plans.clear();
+        self.other_sources.clear();
         self.volumes.clear();
         let mut requests = BTreeMap::<_, (FileRef, RecordQuery)>::new();
         for attempt in attempts {
@@ -318,13 +318,15 @@ impl Reader {
                 query.kept = std::mem::take(&mut selection.complete);
                 query.with_attributes = true;
                 let merge = Merge::new(attempt, self.request.clone(), selection);
-                self.plans.insert(attempt.id, Plan::Merge(Box::new(merge)));
+                self.other_sources
+                    .insert(attempt.id, OtherSource::Merge(Box::new(merge)));
                 return needs_node.then_some(query);
             }
             Err(cause) => {
                 let fallback = self.fallback(attempt, cause);
                 query.with_attributes |= fallback.logs_kept_at.is_some();
-                self.plans.insert(attempt.id, Plan::Fallback(fallback));
+                self.other_sources
+                    .insert(attempt.id, OtherSource::Fallback(fallback));
             }
         }
         Some(query)
@@ -357,10 +359,10 @@ impl Reader {
 
     async fn next_unfiltered(&mut self, attempt: Attempt) -> Result<Option<Item>, ReadError> {
         loop {
-            let merge = match self.plans.get_mut(&attempt.id) {
+            let merge = match self.other_sources.get_mut(&attempt.id) {
                 None => return self.nodes.next(attempt).await,
-                Some(Plan::Merge(merge)) => merge,
-                Some(Plan::Fallback(fallback)) => {
+                Some(OtherSource::Merge(merge)) => merge,
+                Some(OtherSource::Fallback(fallback)) => {
                     let nodes = if fallback.is_late {
                         &mut self.late
                     } else {
@@ -400,7 +402,8 @@ impl Reader {
                 after,
                 ..self.fallback(attempt, cause)
             };
-            self.plans.insert(attempt.id, Plan::Fallback(fallback));
+            self.other_sources
+                .insert(attempt.id, OtherSource::Fallback(fallback));
         }
     }
 
@@ -423,9 +426,9 @@ impl Reader {
     }
 
     fn merge(&self, attempt: AttemptId) -> Option<&Merge> {
-        match self.plans.get(&attempt)? {
-            Plan::Merge(merge) => Some(merge),
-            Plan::Fallback(_) => None,
+        match self.other_sources.get(&attempt)? {
+            OtherSource::Merge(merge) => Some(merge),
+            OtherSource::Fallback(_) => None,
         }
     }
 }

@@ -8,7 +8,7 @@ use model::jobs::attempt::Outcome;
 use model::{Bytes, Millis};
 
 use super::chance::{SIGNIFICANCE, Tally};
-use super::facts::{Facts, Run, Subject, short_digest};
+use super::facts::{Case, Facts, Subject, short_digest};
 use super::uploads::Contents;
 
 /// Of suspects, and of other differences.
@@ -22,8 +22,8 @@ const USUAL_VALUES_MIN: usize = 3;
 const SECRET_WORDS: [&str; 6] = ["TOKEN", "SECRET", "PASS", "KEY", "CREDENTIAL", "AUTH"];
 
 struct Comparison<'a> {
-    failed: &'a Run,
-    success: &'a Run,
+    failed: &'a Case,
+    success: &'a Case,
     /// The failed job and the earlier ones, newest first, each with whether it has failed.
     history: Vec<(Facts, bool)>,
     /// The place of `success` in that list.
@@ -31,8 +31,8 @@ struct Comparison<'a> {
 }
 
 /// `earlier` are the similar jobs, newest first.
-pub(super) fn compare(failed: &Run, earlier: &[Run], contents: &Contents) -> Diagnosis {
-    let Some(position) = earlier.iter().position(Run::has_succeeded) else {
+pub(super) fn compare(failed: &Case, earlier: &[Case], contents: &Contents) -> Diagnosis {
+    let Some(position) = earlier.iter().position(Case::has_succeeded) else {
         return Diagnosis::default();
     };
     let comparison = Comparison {
@@ -166,7 +166,7 @@ impl Comparison<'_> {
 
     /// What the success has used of a limit that the failure has reached.
     fn higher_use(&self) -> Option<Clue> {
-        let Run { id, attempt, .. } = self.success;
+        let Case { id, attempt, .. } = self.success;
         let peak = Bytes::mebi(attempt.usage.memory_peak.0.div_ceil(1 << 20));
         let (subject, used) = match self.failed.attempt.outcome {
             Outcome::OutOfMemory if peak.0 > 0 => (Subject::Memory, peak.to_string()),

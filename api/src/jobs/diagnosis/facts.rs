@@ -23,7 +23,7 @@ const SESSION_VARIABLES: [&str; 9] = [
 const SESSION_PREFIXES: [&str; 6] = ["SSH_", "XDG_SESSION", "DBUS_", "TMUX", "VSCODE_", "SLURM_"];
 
 /// A job, with one attempt that stands for it. Its variables are those that the caller may see.
-pub(super) struct Run {
+pub(super) struct Case {
     pub(super) id: JobId,
     pub(super) spec: JobSpec,
     pub(super) attempt: AttemptResult,
@@ -62,13 +62,13 @@ pub(super) enum Subject {
 /// What a job does not have is missing.
 pub(super) type Facts = BTreeMap<Subject, String>;
 
-impl Run {
+impl Case {
     pub(super) fn has_succeeded(&self) -> bool {
         self.attempt.outcome == Outcome::Succeeded
     }
 
     pub(super) fn facts(&self) -> Facts {
-        let Run { spec, attempt, .. } = self;
+        let Case { spec, attempt, .. } = self;
         let attachments = spec.attachments();
         let (script, words) = match &spec.program {
             Program::Script { text, args } => (text.as_str(), args),

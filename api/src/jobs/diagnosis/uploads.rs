@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::State;
 use model::files::upload::{Content, Digest};
 
-use super::facts::Run;
+use super::facts::Case;
 use crate::service::caller::Caller;
 
 /// Larger uploads of a job are not read.
@@ -20,7 +20,7 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    pub(super) async fn read(caller: &Caller, state: &State, runs: [&Run; 2]) -> Contents {
+    pub(super) async fn read(caller: &Caller, state: &State, runs: [&Case; 2]) -> Contents {
         let [old, new] = runs.map(|run| run.spec.attachments());
         let packages = [old, new].map(|attachments| {
             match &state
