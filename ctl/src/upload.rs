@@ -9,7 +9,7 @@ pub mod form_files;
 pub mod from_windows;
 mod git;
 pub mod image;
-mod local_engine;
+pub(crate) mod local_engine;
 mod messages;
 pub mod results;
 mod resumption;

@@ -2,6 +2,7 @@
 //!
 //! Each call is a file with a JSON object. Its errors name the arguments of that package.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use api_types::analyses::run::RunForm;
@@ -85,8 +86,8 @@ pub(super) async fn run(session: &Session, file: &Path) -> Result<u8, CliError> 
     }
 }
 
-/// Interrupts this process when its standard input ends. The package holds the other end of that
-/// pipe, so no process remains if Python is killed.
+/// Interrupts this process when its standard input has a byte, or ends. The package holds the other
+/// end of that pipe, so no process remains if Python is killed.
 ///
 /// # Errors
 /// Returns an error if the pipe cannot be taken.
@@ -94,7 +95,8 @@ pub(crate) fn end_with_caller() -> std::io::Result<()> {
     let mut pipe = take_stdin()?;
     std::thread::spawn(move || {
         // An error also means that the caller is gone.
-        let _ = std::io::copy(&mut pipe, &mut std::io::sink());
+        let _ = pipe.read_exact(&mut [0]);
+        upload::local_engine::stop();
         #[cfg(unix)]
         {
             use rustix::process::{Signal, getpid, kill_process};

@@ -4,10 +4,18 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::RwLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 /// The name of the images that are built here.
 const BUILT: &str = "localhost/goctl-build";
 const PROGRAMS: [&str; 2] = ["docker", "podman"];
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+static IS_STOPPED: AtomicBool = AtomicBool::new(false);
+/// Each call of [`run`] holds it for reading.
+static RUNNING: RwLock<()> = RwLock::new(());
 
 /// Writes the archive of an image of the first engine that has it. Blocks.
 pub(super) fn save(name: &str, archive: &File) -> io::Result<()> {
@@ -65,6 +73,12 @@ pub(super) fn build(
     saved
 }
 
+/// Ends the programs that build or save an image, and returns when they are gone. Blocks.
+pub(crate) fn stop() {
+    IS_STOPPED.store(true, Ordering::Relaxed);
+    drop(RUNNING.write());
+}
+
 fn running() -> io::Result<Vec<&'static str>> {
     let programs = Vec::from_iter(
         PROGRAMS
@@ -93,7 +107,18 @@ fn succeeds(program: &str, args: &[&str]) -> bool {
 }
 
 fn run(command: &mut Command) -> io::Result<()> {
-    if command.stdin(Stdio::null()).status()?.success() {
+    let _running = RUNNING.read();
+    let mut child = command.stdin(Stdio::null()).spawn()?;
+    let status = loop {
+        if IS_STOPPED.load(Ordering::Relaxed) {
+            child.kill()?;
+        }
+        match child.try_wait()? {
+            Some(status) => break status,
+            None => std::thread::sleep(POLL_INTERVAL),
+        }
+    };
+    if status.success() {
         return Ok(());
     }
     Err(io::Error::other(format!(

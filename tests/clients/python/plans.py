@@ -94,6 +94,13 @@ try:
 except godocker.OutdatedError:
     first.read_file("./work/n", allow_outdated=True)
 assert "may be outdated" in said()
+responses["/jobs/1/provenance"] = 404
+try:
+    first.table()
+except godocker.ApiError as error:
+    assert error.code == "NOT_FOUND"
+else:
+    raise AssertionError("the job exists")
 responses["/jobs/1/provenance"] = {"warnings": ["outdated"]}
 first.read_file("work/n")
 assert said() == "outdated\n"
@@ -107,6 +114,7 @@ messages_of_head = {
     "goctl rerun --changed 7 bin/qc.sh first": f"{call}, script_file='bin/qc.sh') first",
     "goctl rerun --changed 7 --each-row FILE, or": f"{call}, sheet=FILE), or",
     "add --without 12; --accept has both": "add without=[12]; accept=True has both",
+    "add --each-row FILE": "add sheet=FILE",
     unchanged: unchanged,
 }
 responses["/jobs/1/reruns"]["warnings"] = list(messages_of_head)

@@ -46,7 +46,14 @@ declare("echo 1 > out")
 refusal = raised(godocker.ApiError, force="none")
 assert "none" in str(refusal) and "--force" not in str(refusal), refusal
 assert cluster.run_study("-study.yaml", dry_run=True).steps[0].to_run == 1
-assert cluster.run_study("-study.yaml", download=[Path("out")]).steps[0].to_run == 1
+[step] = cluster.run_study("-study.yaml", download=[Path("out")]).steps
+assert step.to_run == 1 and step.job
+Path("link").symlink_to("out")
+try:
+    cluster.job(step.job).download("work/out", "link")
+except godocker.InputError:
+    Path("link").unlink()
+assert not Path("link").exists()
 assert Path("out").read_text() == "1\n"
 declare("echo 2 > out")
 assert cluster.run_study("-study.yaml", accept="one").steps[0].to_run == 0
@@ -83,3 +90,19 @@ assert select.select([goctl], [], [], 60)[0], "goctl is still running"
 assert list(cluster.jobs(name="one")), "the study has stopped"
 subprocess.run(["goctl", "study", "cancel", "from-python"], check=True)
 assert "-" in str(raised(godocker.InputError, "-"))
+
+# So does the program that builds an image.
+Path("bin").mkdir()
+Path("bin/docker").write_text('#!/bin/sh\n[ "$1" != build ] || { echo $$ >pid; exec sleep 600; }')
+Path("bin/docker").chmod(0o755)
+os.environ["PATH"] = f"{Path('bin').resolve()}:{path}"
+image = "./Dockerfile"
+Path(image).write_text("FROM scratch")
+declare("true")
+with subprocess.Popen([sys.executable, "-c", program]) as caller:
+    while not (Path("pid").exists() and Path("pid").read_text()):
+        assert caller.poll() is None
+        time.sleep(0.05)
+    builder = os.pidfd_open(int(Path("pid").read_text()))
+    caller.kill()
+assert select.select([builder], [], [], 60)[0], "the build is still running"

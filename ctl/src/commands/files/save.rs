@@ -57,6 +57,11 @@ async fn save_file(session: &Session, job: JobRef, args: &Save) -> Result<bool, 
     if has_selection || args.path.is_empty() || args.target.is_dir() {
         return Ok(false);
     }
+    if args.target.symlink_metadata().is_ok_and(|it| !it.is_file()) {
+        let message = format!("{} is a link or a special file", args.target.display());
+        let hint = "name a regular file, or use read_file()";
+        return Err(CliError::usage(message).field("target").hint(hint));
+    }
     let get = Get {
         attempt_args: AttemptArgs {
             job: args.job.clone(),

@@ -28,7 +28,7 @@ CORRECTION = (
 )
 # Any other command stays one for the shell, with its options.
 COMMAND = r"`goctl [^`]*`|\bgoctl [a-z][^,;:]*"
-OPTION = r"--without (?P<without>\d+|JOB)|--(?P<option>[a-z][a-z-]*)"
+OPTION = r"--without (?P<without>\d+|JOB)|--(?P<option>[a-z][a-z-]*)(?P<value> (?:FILE|PATH)\b)?"
 
 
 def rename(text: str | None, arguments: Mapping[str, str]) -> str:
@@ -39,7 +39,10 @@ def rename(text: str | None, arguments: Mapping[str, str]) -> str:
             return _correction(found)
         if found["without"]:
             return f"without=[{found['without']}]"
-        return arguments.get((found["option"] or "").replace("-", "_"), found[0])
+        argument = arguments.get((found["option"] or "").replace("-", "_"))
+        if argument and found["value"]:
+            return f"{argument}={found['value'].strip()}"
+        return argument or found[0]
 
     return re.sub(f"{CORRECTION}|{COMMAND}|{OPTION}", replacement, text or "")
 

@@ -12,7 +12,7 @@ from .._config import Config
 from .._program import PathName
 from .._responses import parsed
 from .._rows import Row
-from ..errors import Error
+from ..errors import Error, InputError
 from ..rest import AuthenticatedClient, models
 from ..rest.api.jobs import cancel_jobs, list_jobs
 from ..rest.types import UNSET, Unset
@@ -134,6 +134,8 @@ class AsyncCluster:
         Raises:
             JobFailedError: for the first step that has not succeeded
         """
+        if dry_run and download:
+            raise InputError("a dry run has no results: leave out download")
         options: dict[str, bool | list[str]] = {
             "download": texts("download", download),
             "dry_run": bool(dry_run),
@@ -150,7 +152,11 @@ class AsyncCluster:
         if outcome.exit_code:
             for step in plan.steps:
                 if step.job:
-                    await self.job(step.job).wait(check=True)
+                    try:
+                        await self.job(step.job).wait(check=True)
+                    except Error as error:
+                        error.add_note(f"That is the step {step.name} of the study {plan.name}.")
+                        raise
             raise Error(f"study {plan.name}: goctl has ended with the status {outcome.exit_code}")
         return plan
 
@@ -238,7 +244,7 @@ class AsyncCluster:
         Final `states` select finished jobs. `name` is a part of the name. With `project`, the jobs
         of other members are included if you may see them.
         """
-        state = ",".join(states)
+        state = ",".join(texts("states", states))
         cursor: str | Unset = UNSET
         while True:
             response = await list_jobs.asyncio_detailed(

@@ -3,7 +3,6 @@
 import json
 import logging
 import os
-import signal
 import subprocess
 import tempfile
 from asyncio import sleep
@@ -49,7 +48,10 @@ async def run_goctl(
 
 async def call_goctl(config: Config, call: str, **given: object) -> Any:
     """Returns the answer to a call of `ctl/src/commands/python.rs`."""
-    text = json.dumps({call: given})
+    try:
+        text = json.dumps({call: given}, allow_nan=False)
+    except (TypeError, ValueError) as error:
+        raise InputError(f"an argument is no text, number, list or dictionary: {error}") from error
     outcome = await _run(config, ["python"], text, LOCAL_ARGUMENTS, InputError)
     if outcome.exit_code or outcome.document is None:
         raise Error(f"goctl has ended with the status {outcome.exit_code}")
@@ -74,7 +76,7 @@ async def _run(
         process = subprocess.Popen(
             argv,
             env=environment(config, folder),
-            # goctl ends when this is closed.
+            # goctl ends when this has a byte, or is closed.
             stdin=subprocess.PIPE,
             stdout=stack.enter_context(printed.open("wb")),
             stderr=stack.enter_context(said.open("wb")),
@@ -101,9 +103,9 @@ async def _run(
 def _stop(process: subprocess.Popen[bytes]) -> None:
     """Interrupts it first, so that a download can mark its folder and close its receipt."""
     try:
-        if os.name != "nt":
-            process.send_signal(signal.SIGINT)
-            with suppress(subprocess.TimeoutExpired):
+        with suppress(OSError, subprocess.TimeoutExpired):
+            if process.stdin and process.poll() is None:
+                os.write(process.stdin.fileno(), b"\n")
                 process.wait(STOP_SECONDS)
     finally:
         process.kill()

@@ -22,7 +22,7 @@ from ..rest.api.jobs import cancel_job, list_tasks, show_job, wait_job
 from ..rest.types import UNSET, Unset
 from .goctl import run_goctl
 from .origin import check_currency
-from .request import LocalInputs
+from .request import LocalInputs, texts
 from .rerun import describe_changes, request_plan
 from .streams import LONG_POLL_SECONDS, LogStream, read_records
 from .transport import Connection
@@ -191,7 +191,7 @@ class AsyncJob:
         if has_fields := fields or sort is not None:
             await self._check_currency(indices, allow_outdated)
         warned: set[str] = set()
-        state = ",".join(states)
+        state = ",".join(texts("states", states))
         cursor: str | Unset = UNSET
         while True:
             response = await list_tasks.asyncio_detailed(
@@ -269,7 +269,7 @@ class AsyncJob:
         """
         task = Record("task")
         missing = []
-        state = ",".join(states) or None
+        state = ",".join(texts("states", states)) or None
         records = read_records(
             self._http, self._url, logs=stream, tail=tail, tasks=indices, state=state
         )
@@ -386,7 +386,7 @@ class AsyncJob:
                 missing, or if tasks have not succeeded and `states` has not selected them
             OutdatedError: if the results are outdated, unless `allow_outdated` is set
         """
-        selected = ",".join(states)
+        selected = ",".join(texts("states", states))
         options: dict[str, bool | list[str]] = {
             "indices": [] if indices is None else [indices],
             "states": [selected] if selected else [],

@@ -5,7 +5,7 @@ import logging
 import httpx
 
 from .._wording import rename
-from ..errors import Error, OutdatedError
+from ..errors import ApiError, Error, OutdatedError
 
 log = logging.getLogger("godocker")
 
@@ -18,6 +18,8 @@ async def check_currency(
     try:
         provenance = (await http.get(f"/api/v1/jobs/{job}/provenance", params=query)).json()
     except Error as error:
+        if isinstance(error, ApiError) and error.status in (403, 404):
+            raise
         doubt = f"the results of job {job} may be outdated: {error}"
         provenance = {"is_outdated": True, "warnings": [doubt]}
     warnings = [rename(text, {}) for text in provenance.get("warnings", [])]

@@ -39,7 +39,9 @@ async def request_plan(
         response = await http.post(url, json=body, headers=headers, timeout=TIMEOUT)
     except ApiError as error:
         error.field = RERUN_FIELDS.get(error.field or "", error.field) or None
-        error.detail = rename(error.detail, RERUN_ARGUMENTS)
+        for invalid in error.errors:
+            invalid.field = RERUN_FIELDS.get(invalid.field, invalid.field)
+        error.detail = rename(error.detail.removeprefix("only_tasks: "), RERUN_ARGUMENTS)
         error.hint = rename(error.hint, RERUN_ARGUMENTS) or None
         raise
     plan: dict[str, Any] = response.json()
