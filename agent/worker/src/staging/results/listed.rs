@@ -10,17 +10,19 @@ use model::files::lineage::{ListedResult, ResultSelection};
 use model::files::upload::Digest;
 use model::jobs::index_set::IndexSet;
 use runtime::attempt_meta::AttemptMeta;
-use safepath::{PathError, Root};
+use safepath::{CopyOptions, PathError, Root, as_user};
 
 use super::place::Place;
 use super::response::Part;
 use super::{Fetch, Input, LAYER_BYTES_MIN, Taken};
 use crate::files::layers::{Layer, Layers};
 use crate::files::tree_summary::summary;
-use crate::staging::TransferError;
+use crate::staging::{TransferError, describe_fetch};
 
 /// The missing tasks that one request names.
 const REQUESTED_TASKS_MAX: usize = 1_000;
+/// The job directories that one attempt has open at once.
+const OPEN_SOURCES_MAX: usize = 32;
 
 /// What a head would send for one input.
 pub(super) struct List {
@@ -86,13 +88,15 @@ impl Fetch<'_> {
         may_link: bool,
     ) -> Result<bool, TransferError> {
         let mut missing = Vec::new();
-        for result in results {
-            let written = input.written;
-            if self.copy_local(input, result, work, may_link).is_none() {
-                // A copy may have failed halfway.
-                let _ = work.remove(place_of(result));
-                input.written = written;
-                missing.push(result);
+        for some in results.chunks(OPEN_SOURCES_MAX) {
+            for result in self.copy_uncovered(input, some, work, may_link)? {
+                let written = input.written;
+                if self.copy_from_layers(input, result, work).is_none() {
+                    // A copy may have failed halfway.
+                    let _ = work.remove(place_of(result));
+                    input.written = written;
+                    missing.push(result);
+                }
             }
         }
         for some in missing.chunks(REQUESTED_TASKS_MAX) {
@@ -101,7 +105,7 @@ impl Fetch<'_> {
         }
         let is_as_listed =
             |result: &ListedResult| summary(work, place_of(result)) == Some(result.summary);
-        Ok(results.iter().all(is_as_listed))
+        as_user(work.ids(), || results.iter().all(is_as_listed)).map_err(describe_fetch)
     }
 
     /// Undoes [`Fetch::store`].
@@ -143,51 +147,80 @@ impl Fetch<'_> {
         })
     }
 
-    /// Copies a result from the directory of its task or from a layer, if that has just the listed
-    /// files. The head has checked that the job may read these.
-    fn copy_local(
+    /// Copies the results that the directories of their tasks have just as listed, with one change
+    /// of credentials for all. Returns the others. The head has checked that the job may read them.
+    fn copy_uncovered<'r>(
+        &self,
+        input: &mut Input<'_>,
+        results: &'r [ListedResult],
+        work: &Root,
+        may_link: bool,
+    ) -> Result<Vec<&'r ListedResult>, TransferError> {
+        let from = &Path::new("work").join(&input.spec.path);
+        // Neither files nor blocks can be shared through an overlay.
+        let open = |result| Root::open_uncovered(&self.own_dir(result)?, work.ids().clone()).ok();
+        let sources = Vec::from_iter(results.iter().map(open));
+        let copy = |source: &Root, result: &ListedResult, options: &mut CopyOptions<'_>| {
+            if summary(source, from) != Some(result.summary) {
+                return false;
+            }
+            let copied = match may_link {
+                true => work.link_from(source, from, place_of(result), options),
+                false => work.copy_from(source, from, place_of(result), options),
+            };
+            copied.is_ok()
+        };
+        let others = self.counted(input, |options| {
+            as_user(work.ids(), || {
+                let mut others = Vec::new();
+                for (result, source) in results.iter().zip(sources) {
+                    if !source.is_some_and(|source| copy(&source, result, options)) {
+                        others.push(result);
+                    }
+                }
+                others
+            })
+        });
+        others.map_err(describe_fetch)
+    }
+
+    /// Copies a result from the directory of its task with its inputs, or from the layer of an
+    /// earlier consumer, if that has just the listed files.
+    fn copy_from_layers(
         &self,
         input: &mut Input<'_>,
         result: &ListedResult,
         work: &Root,
-        may_link: bool,
     ) -> Option<()> {
-        let storage = self.node.storage;
-        let ids = &self.transfer.ids;
+        let layers = &self.node.storage.layers;
+        let ids = work.ids();
         let written_at = Path::new("work").join(&input.spec.path);
-        let in_layer = storage
-            .layers
-            .find_result(self.key_of_result(input, result));
-        let mut copy = |source: &Root, from: &Path, is_linked: bool| {
+        let in_layer = layers.find_result(self.key_of_result(input, result));
+        let mut copy = |source: &Root, from: &Path| {
             if summary(source, from)? != result.summary {
                 return None;
             }
             let to = place_of(result);
-            let copied = self.counted(input, |options| {
-                if is_linked {
-                    work.link_from(source, from, to, options)
-                } else {
-                    work.copy_from(source, from, to, options)
-                }
-            });
+            let copied = self.counted(input, |options| work.copy_from(source, from, to, options));
             copied.ok()
         };
-        let meta = storage.read_meta(result.attempt).ok().flatten();
-        if meta.is_some_and(|meta| meta.is_owned_by(&self.transfer.assignment.owner)) {
-            let dir = storage.attempt_dir(result.attempt, FencingToken(0)).dir;
-            // Neither files nor blocks can be shared through an overlay.
-            let uncovered = Root::open_uncovered(&dir, ids.clone());
-            let with_inputs = || storage.layers.open(&dir, ids.clone(), false);
-            if uncovered.is_ok_and(|root| copy(&root, &written_at, may_link).is_some())
-                || with_inputs().is_ok_and(|view| copy(&view.root, &written_at, false).is_some())
-            {
-                tracing::debug!(attempt = %result.attempt, "copying results on this node");
-                return Some(());
-            }
+        if let Some(dir) = self.own_dir(result)
+            && let Ok(view) = layers.open(&dir, ids.clone(), false)
+            && copy(&view.root, &written_at).is_some()
+        {
+            return Some(());
         }
         let (layer, place) = in_layer?;
         // A link would show in the other layer, which has no stub for it.
-        copy(&layer.open(ids.clone()).ok()?, &place, false)
+        copy(&layer.open(ids.clone()).ok()?, &place)
+    }
+
+    /// The job directory with a result, if this node has it for the same user.
+    fn own_dir(&self, result: &ListedResult) -> Option<PathBuf> {
+        let storage = self.node.storage;
+        let meta = storage.read_meta(result.attempt).ok()??;
+        let is_own = meta.is_owned_by(&self.transfer.assignment.owner);
+        is_own.then(|| storage.attempt_dir(result.attempt, FencingToken(0)).dir)
     }
 
     fn key_of_result(&self, input: &Input<'_>, result: &ListedResult) -> Digest {
