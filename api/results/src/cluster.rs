@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::command::RepairStage;
+use model::command::RepairStep;
 use model::files::kept::CopyLocation;
 use model::jobs::FinishedJob;
 use model::jobs::task::FinishedTask;
@@ -115,7 +115,7 @@ impl Results {
             .is_some_and(|kept| kept.damage.is_some());
         if error.is_damage() && !is_known {
             tracing::warn!(%job, %error, "a kept copy is damaged");
-            let step = RepairStage::Damaged(place.copy, error.message.clone());
+            let step = RepairStep::Damaged(place.copy, error.message.clone());
             // The next read or check reports it again.
             let _ = timeout(REPORT_TIMEOUT, self.record_repair(job, step)).await;
         }
@@ -130,7 +130,7 @@ impl Results {
     pub(crate) async fn record_repair(
         &self,
         job: JobId,
-        step: RepairStage,
+        step: RepairStep,
     ) -> Result<LogIndex, ReadError> {
         self.log
             .commit(Command::RecordRepair(job, step.into()))

@@ -25,7 +25,7 @@ pub use jobs::{
     Preemption, SubmitJobs, UpdateAttempts, UpdateJobs,
 };
 pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
-pub use results::{ChangeResults, CopyStage, RepairStage, ResultsChange};
+pub use results::{ChangeResults, CopyStep, RepairStep, ResultsChange};
 pub use schedule::{AdvanceSchedule, ChangeSchedule, RunAction, ScheduleChange};
 pub use upload::{ChangeUpload, UploadChange};
 
@@ -207,7 +207,7 @@ pub enum Command {
     /// Records a step of the leader in copying a kept job.
     RecordCopy(
         #[serde(with = "versioned::VariantSince::<3>")] crate::JobId,
-        Box<CopyStage>,
+        Box<CopyStep>,
     ),
     /// Sets the project of a user's jobs that name none.
     SetDefaultProject(
@@ -241,7 +241,7 @@ pub enum Command {
     /// Records the damage of a kept copy, or a step of the leader in replacing it.
     RecordRepair(
         #[serde(with = "versioned::VariantSince::<4>")] crate::JobId,
-        Box<RepairStage>,
+        Box<RepairStep>,
     ),
     /// Holds needed records of the history, before they are purged.
     SetAside(#[serde(with = "versioned::VariantSince::<4>")] Vec<crate::history::SetAside>),

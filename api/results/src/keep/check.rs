@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::command::RepairStage;
+use model::command::RepairStep;
 use model::files::kept::index::CopyRoot;
 use model::files::upload::Blob;
 use model::{JobId, LogIndex, State};
@@ -112,7 +112,7 @@ impl BucketCheck {
                 .is_some_and(|kept| kept.is_lost())
         {
             results
-                .record_repair(self.job, RepairStage::Intact(copy.place.copy))
+                .record_repair(self.job, RepairStep::Intact(copy.place.copy))
                 .await?;
         }
         Ok(())
@@ -162,7 +162,7 @@ impl Results {
                 kept.is_lost()
             };
             if is_due && self.verify(job).await.is_ok() {
-                self.record_repair(job, RepairStage::Intact(copy.location.id))
+                self.record_repair(job, RepairStep::Intact(copy.location.id))
                     .await?;
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::command::{CopyStage, RepairStage};
+use model::command::{CopyStep, RepairStep};
 use model::files::kept::index::CopyRoot;
 use model::files::kept::{
     CopyLocation, CopySummary, Damage, KeepStatus, KeptCopy, KeptJob, Outlook,
@@ -90,9 +90,9 @@ impl Results {
             .is_some_and(|kept| kept.status == KeepStatus::Pending)
         {
             let id = self
-                .record_copy(job, CopyStage::Begin { is_in_bucket: true })
+                .record_copy(job, CopyStep::Begin { is_in_bucket: true })
                 .await?;
-            self.record_copy(job, CopyStage::Fail(id, cause.message.clone()))
+            self.record_copy(job, CopyStep::Fail(id, cause.message.clone()))
                 .await?;
         }
         Ok(())
@@ -146,7 +146,7 @@ impl Results {
                 .await?
                 .or(state.set_aside_job(job).cloned());
             if root.owner == kept.owner && record.is_none_or(|record| record == copy.manifest.job) {
-                self.record_repair(job, RepairStage::Adopt(root.into()))
+                self.record_repair(job, RepairStep::Adopt(root.into()))
                     .await?;
                 break;
             }
@@ -161,7 +161,7 @@ impl Results {
         };
         match self.verify(job).await {
             Ok(()) => {
-                self.record_repair(job, RepairStage::Intact(old.location.id))
+                self.record_repair(job, RepairStep::Intact(old.location.id))
                     .await?;
                 return Ok(());
             }
@@ -170,12 +170,12 @@ impl Results {
         }
         let is_in_bucket = self.bucket().is_ok();
         let id = self
-            .record_repair(job, RepairStage::Begin { is_in_bucket })
+            .record_repair(job, RepairStep::Begin { is_in_bucket })
             .await?;
         let (kept, draft) = self.with_draft(job, id)?;
         let step = match Box::pin(self.repair(job, &kept, draft)).await {
-            Ok(summary) => RepairStage::Finish(id, summary),
-            Err(damage) => RepairStage::Fail(id, damage),
+            Ok(summary) => RepairStep::Finish(id, summary),
+            Err(damage) => RepairStep::Fail(id, damage),
         };
         self.record_repair(job, step).await.map(drop)
     }
@@ -249,7 +249,7 @@ impl Results {
         }
         let (kept, draft) = self.begin_copy(job).await?;
         let mut step = self.try_copy(job, &kept, draft).await;
-        if let CopyStage::OverQuota(_, room) = step {
+        if let CopyStep::OverQuota(_, room) = step {
             for paths in Box::pin(self.fitting_paths(job, &kept, room.0)).await? {
                 let (mut newest, draft) = self.begin_copy(job).await?;
                 // Its owner or another leader may have changed what the selection rests on.
@@ -260,7 +260,7 @@ impl Results {
                     newest.request.paths = paths;
                 }
                 step = self.try_copy(job, &newest, draft).await;
-                if !matches!(step, CopyStage::OverQuota(..)) {
+                if !matches!(step, CopyStep::OverQuota(..)) {
                     break;
                 }
             }
@@ -271,18 +271,18 @@ impl Results {
     async fn begin_copy(&self, job: JobId) -> Result<(KeptJob, CopyLocation), ReadError> {
         let is_in_bucket = self.bucket().is_ok();
         let id = self
-            .record_copy(job, CopyStage::Begin { is_in_bucket })
+            .record_copy(job, CopyStep::Begin { is_in_bucket })
             .await?;
         self.with_draft(job, id)
     }
 
     /// Returns the step that ends the draft.
-    async fn try_copy(&self, job: JobId, kept: &KeptJob, draft: CopyLocation) -> CopyStage {
+    async fn try_copy(&self, job: JobId, kept: &KeptJob, draft: CopyLocation) -> CopyStep {
         let room = self.log.state().room_to_keep(kept);
         match Box::pin(self.copy(job, kept, draft, room.0)).await {
             Ok(step) => step,
-            Err(Abort::OverQuota) => CopyStage::OverQuota(draft.id, room),
-            Err(Abort::Failed(error)) => CopyStage::Fail(draft.id, error.message),
+            Err(Abort::OverQuota) => CopyStep::OverQuota(draft.id, room),
+            Err(Abort::Failed(error)) => CopyStep::Fail(draft.id, error.message),
         }
     }
 
@@ -292,7 +292,7 @@ impl Results {
         kept: &KeptJob,
         draft: CopyLocation,
         room: u64,
-    ) -> Result<CopyStage, Abort> {
+    ) -> Result<CopyStep, Abort> {
         let mut order = self.order(job, &kept.request.paths, draft, room).await?;
         let old = kept.copy.clone().unwrap_or_default();
         let is_gone = |error: &ReadError| error.is_damage() || self.store_of(old.location).is_err();
@@ -311,7 +311,7 @@ impl Results {
             return Err(error.into());
         }
         let awaited = std::mem::take(&mut written.awaited);
-        Ok(CopyStage::Finish(
+        Ok(CopyStep::Finish(
             draft.id,
             self.finish(&order, written).await?,
             awaited,
@@ -405,7 +405,7 @@ impl Results {
             if !must_stay {
                 bucket.delete(&place).await?;
             }
-            self.record_copy(job, CopyStage::Deleted(copy)).await?;
+            self.record_copy(job, CopyStep::Deleted(copy)).await?;
         }
         Ok(())
     }
@@ -420,7 +420,7 @@ impl Results {
         }
     }
 
-    async fn record_copy(&self, job: JobId, step: CopyStage) -> Result<LogIndex, ReadError> {
+    async fn record_copy(&self, job: JobId, step: CopyStep) -> Result<LogIndex, ReadError> {
         self.log.commit(Command::RecordCopy(job, step.into())).await
     }
 }

@@ -7,7 +7,7 @@ use std::mem::take;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use model::Command;
-use model::command::CopyStage;
+use model::command::CopyStep;
 use model::files::kept::CopyLocation;
 use model::files::kept::index::{
     DATA_BLOB_BYTES, Entry, EntryKind, Manifest, StoredFile, TaskEntry,
@@ -269,7 +269,7 @@ impl CopyWriter {
         let job = self.place.job;
         if !self.location.is_in_bucket {
             let blobs = batch.iter().map(|(blob, _)| *blob).collect();
-            let step = CopyStage::Batch(self.location.id, blobs);
+            let step = CopyStep::Batch(self.location.id, blobs);
             log.commit(Command::RecordCopy(job, step.into())).await?;
         } else if log.state().kept_job(job).and_then(|kept| kept.draft) != Some(self.location) {
             return Err(ErrorKind::Refused

@@ -86,7 +86,7 @@ impl ResultsChange {
 
 /// See [`super::Command::RecordCopy`]. The index in a step is that of the entry with its `Begin`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum CopyStage {
+pub enum CopyStep {
     /// Begins a draft, and discards an earlier one.
     Begin {
         /// True if its blobs go into the bucket.
@@ -106,12 +106,12 @@ pub enum CopyStage {
 
 /// See [`super::Command::RecordRepair`]. A repair leaves the request and the status as they are.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum RepairStage {
+pub enum RepairStep {
     /// A part of this copy is missing or has other bytes.
     Damaged(LogIndex, String),
     /// All of this copy could be read.
     Intact(LogIndex),
-    /// Begins a draft with the paths of the damaged copy. It grows by [`CopyStage::Batch`].
+    /// Begins a draft with the paths of the damaged copy. It grows by [`CopyStep::Batch`].
     Begin {
         /// True if its blobs go into the bucket.
         is_in_bucket: bool,

@@ -1,6 +1,6 @@
 //! Samples of kept and shared jobs, and of the blobs of their copies.
 
-use model::command::{ChangeResults, CopyStage, RepairStage, ResultsChange};
+use model::command::{ChangeResults, CopyStep, RepairStep, ResultsChange};
 use model::files::kept::index::{
     CopyRoot, Entry, EntryKind, Manifest, Omission, StoredFile, TaskEntry,
 };
@@ -75,12 +75,12 @@ pub(crate) fn commands() -> Vec<Command> {
         }))
     });
     let steps = [
-        CopyStage::Begin { is_in_bucket: true },
-        CopyStage::Batch(DRAFT, vec![BLOB]),
-        CopyStage::Finish(DRAFT, summary(), vec![NodeId(4)]),
-        CopyStage::OverQuota(DRAFT, Bytes(5)),
-        CopyStage::Fail(DRAFT, "full".into()),
-        CopyStage::Deleted(DRAFT),
+        CopyStep::Begin { is_in_bucket: true },
+        CopyStep::Batch(DRAFT, vec![BLOB]),
+        CopyStep::Finish(DRAFT, summary(), vec![NodeId(4)]),
+        CopyStep::OverQuota(DRAFT, Bytes(5)),
+        CopyStep::Fail(DRAFT, "full".into()),
+        CopyStep::Deleted(DRAFT),
     ];
     let steps = steps.map(|step| Command::RecordCopy(JobId(7), step.into()));
     [
@@ -254,12 +254,12 @@ fn root() -> CopyRoot {
 
 fn repairs() -> [Command; 6] {
     let steps = [
-        RepairStage::Damaged(DRAFT, "gone".into()),
-        RepairStage::Intact(DRAFT),
-        RepairStage::Begin { is_in_bucket: true },
-        RepairStage::Finish(DRAFT, root().copy.summary),
-        RepairStage::Fail(DRAFT, Damage::new("down".into())),
-        RepairStage::Adopt(root().into()),
+        RepairStep::Damaged(DRAFT, "gone".into()),
+        RepairStep::Intact(DRAFT),
+        RepairStep::Begin { is_in_bucket: true },
+        RepairStep::Finish(DRAFT, root().copy.summary),
+        RepairStep::Fail(DRAFT, Damage::new("down".into())),
+        RepairStep::Adopt(root().into()),
     ];
     steps.map(|step| Command::RecordRepair(JobId(7), step.into()))
 }

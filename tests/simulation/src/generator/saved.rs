@@ -1,8 +1,8 @@
 //! Commands about what users save: uploads, templates, studies, schedules and apps.
 
 use model::command::{
-    AdvanceSchedule, ChangeImage, ChangeResults, ChangeSchedule, ChangeUpload, CopyStage,
-    ImageChange, RemoveTemplate, RepairStage, ResultsChange, RunAction, ScheduleChange, SetApp,
+    AdvanceSchedule, ChangeImage, ChangeResults, ChangeSchedule, ChangeUpload, CopyStep,
+    ImageChange, RemoveTemplate, RepairStep, ResultsChange, RunAction, ScheduleChange, SetApp,
     UploadChange,
 };
 use model::files::image_pin::ImagePin;
@@ -190,13 +190,13 @@ impl CommandGenerator {
                 let step = self.repair_step(copy.location.id, draft);
                 return Command::RecordRepair(job, step.into());
             }
-            7 => CopyStage::Deleted(draft),
-            number if number == 8 || draft == LogIndex(0) => CopyStage::Begin {
+            7 => CopyStep::Deleted(draft),
+            number if number == 8 || draft == LogIndex(0) => CopyStep::Begin {
                 is_in_bucket: self.rng.chance(30),
             },
-            9 => CopyStage::Fail(draft, "full".into()),
-            10..13 => CopyStage::Batch(draft, vec![samples::part(1).blob]),
-            _ => CopyStage::Finish(
+            9 => CopyStep::Fail(draft, "full".into()),
+            10..13 => CopyStep::Batch(draft, vec![samples::part(1).blob]),
+            _ => CopyStep::Finish(
                 draft,
                 CopySummary {
                     size: Bytes(self.rng.choose([100, 100, u64::MAX])),
@@ -208,15 +208,15 @@ impl CommandGenerator {
         Command::RecordCopy(job, step.into())
     }
 
-    fn repair_step(&mut self, copy: LogIndex, draft: LogIndex) -> RepairStage {
+    fn repair_step(&mut self, copy: LogIndex, draft: LogIndex) -> RepairStep {
         match self.rng.below(6) {
-            0 => RepairStage::Intact(copy),
-            1 => RepairStage::Begin {
+            0 => RepairStep::Intact(copy),
+            1 => RepairStep::Begin {
                 is_in_bucket: self.rng.chance(30),
             },
-            2 => RepairStage::Finish(draft, CopySummary::default()),
-            3 => RepairStage::Fail(draft, Damage::new("no node".into())),
-            _ => RepairStage::Damaged(copy, "other bytes".into()),
+            2 => RepairStep::Finish(draft, CopySummary::default()),
+            3 => RepairStep::Fail(draft, Damage::new("no node".into())),
+            _ => RepairStep::Damaged(copy, "other bytes".into()),
         }
     }
 

@@ -3,7 +3,7 @@
 use alloc::format;
 
 use crate::apply::ApplyContext;
-use crate::command::{Rejection, RepairStage, Reply};
+use crate::command::{Rejection, RepairStep, Reply};
 use crate::files::kept::index::CopyRoot;
 use crate::files::kept::{CopyLocation, Damage, KeepStatus, KeptJob, Outlook};
 use crate::files::upload::Digest;
@@ -14,7 +14,7 @@ impl ApplyContext<'_> {
     pub(in crate::apply) fn record_repair(
         &mut self,
         job: JobId,
-        step: RepairStage,
+        step: RepairStep,
     ) -> Result<Reply, Rejection> {
         let outdated = || Rejection::Conflict {
             what: format!("the copy of job {job} has changed"),
@@ -24,34 +24,34 @@ impl ApplyContext<'_> {
         let current = kept.draft;
         let draft = |id: LogIndex| current.filter(|draft| draft.id == id).ok_or_else(outdated);
         match step {
-            RepairStage::Damaged(id, reason) if Some(id) == copy => {
+            RepairStep::Damaged(id, reason) if Some(id) == copy => {
                 kept.damage.get_or_insert(Damage::new(truncated(reason)));
             }
-            RepairStage::Intact(id) if Some(id) == copy => {
+            RepairStep::Intact(id) if Some(id) == copy => {
                 kept.damage = None;
                 if !kept.awaits_copy() {
                     self.discard_draft(job, &mut kept);
                 }
             }
-            RepairStage::Begin { is_in_bucket } if kept.damage.is_some() => {
+            RepairStep::Begin { is_in_bucket } if kept.damage.is_some() => {
                 self.begin_draft(job, &mut kept, is_in_bucket);
             }
-            RepairStage::Finish(id, summary) => {
+            RepairStep::Finish(id, summary) => {
                 self.finish_draft(job, &mut kept, draft(id)?, summary)
             }
-            RepairStage::Fail(id, mut damage) => {
+            RepairStep::Fail(id, mut damage) => {
                 draft(id)?;
                 self.discard_draft(job, &mut kept);
                 damage.reason = truncated(damage.reason);
                 kept.damage = Some(damage);
             }
-            RepairStage::Adopt(root) if self.state.may_adopt(job, root.copy.location.id) => {
+            RepairStep::Adopt(root) if self.state.may_adopt(job, root.copy.location.id) => {
                 self.adopt(job, &mut kept, *root);
             }
-            RepairStage::Damaged(..)
-            | RepairStage::Intact(_)
-            | RepairStage::Begin { .. }
-            | RepairStage::Adopt(_) => return Err(outdated()),
+            RepairStep::Damaged(..)
+            | RepairStep::Intact(_)
+            | RepairStep::Begin { .. }
+            | RepairStep::Adopt(_) => return Err(outdated()),
         }
         self.put_kept(job, kept);
         Ok(Reply::Done)

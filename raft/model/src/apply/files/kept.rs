@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::apply::{ApplyContext, invalid, limit_exceeded};
-use crate::command::{ChangeResults, CopyStage, Rejection, Reply, ResultsChange};
+use crate::command::{ChangeResults, CopyStep, Rejection, Reply, ResultsChange};
 use crate::files::kept::{
     CopyLocation, CopySummary, KEPT_JOBS_PER_USER_MAX, KeepRequest, KeepStatus, KeptCopy, KeptJob,
     Outlook, paths_error,
@@ -148,7 +148,7 @@ impl ApplyContext<'_> {
     pub(in crate::apply) fn record_copy(
         &mut self,
         job: JobId,
-        step: CopyStage,
+        step: CopyStep,
     ) -> Result<Reply, Rejection> {
         let outdated = || Rejection::Conflict {
             what: format!("this copy of job {job} is no longer wanted"),
@@ -157,7 +157,7 @@ impl ApplyContext<'_> {
         let current = kept.draft;
         let draft = |id: LogIndex| current.filter(|draft| draft.id == id).ok_or_else(outdated);
         match step {
-            CopyStage::Begin { is_in_bucket } => {
+            CopyStep::Begin { is_in_bucket } => {
                 if !kept.awaits_copy() || self.state.job(job).is_some() {
                     return Err(outdated());
                 }
@@ -169,10 +169,10 @@ impl ApplyContext<'_> {
                 }
                 self.begin_draft(job, &mut kept, is_in_bucket);
             }
-            CopyStage::Batch(id, blobs) => {
+            CopyStep::Batch(id, blobs) => {
                 kept.draft = Some(self.add_batch(job, &kept.owner, draft(id)?, blobs)?)
             }
-            CopyStage::Finish(id, summary, nodes) => {
+            CopyStep::Finish(id, summary, nodes) => {
                 let location = draft(id)?;
                 let room = self.state.room_to_keep(&kept);
                 if summary.size > room {
@@ -188,15 +188,15 @@ impl ApplyContext<'_> {
                     };
                 }
             }
-            CopyStage::OverQuota(id, room) => {
+            CopyStep::OverQuota(id, room) => {
                 draft(id)?;
                 self.end_draft(job, &mut kept, KeepStatus::OverQuota(room));
             }
-            CopyStage::Fail(id, reason) => {
+            CopyStep::Fail(id, reason) => {
                 draft(id)?;
                 self.end_draft(job, &mut kept, KeepStatus::Failed(truncated(reason)));
             }
-            CopyStage::Deleted(id) => kept.discarded.retain(|other| *other != id),
+            CopyStep::Deleted(id) => kept.discarded.retain(|other| *other != id),
         }
         self.put_kept(job, kept);
         Ok(Reply::Done)
