@@ -107,7 +107,7 @@ pub(super) fn describe(
                 false => Use::Output,
             };
             let position = paths.add(spec, &path, usage)?;
-            if !template.may_be_own(&output, spec) {
+            if !template.may_be_own(&output, spec.array.is_some()) {
                 paths.share(position);
             }
             task.outputs.push(position);

@@ -98,7 +98,7 @@ Path("bin/docker").chmod(0o755)
 os.environ["PATH"] = f"{Path('bin').resolve()}:{path}"
 image = "./Dockerfile"
 Path(image).write_text("FROM scratch")
-declare("true")
+declare("echo 3")
 with subprocess.Popen([sys.executable, "-c", program]) as caller:
     while not (Path("pid").exists() and Path("pid").read_text()):
         assert caller.poll() is None

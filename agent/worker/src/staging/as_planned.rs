@@ -69,7 +69,7 @@ impl Transfer {
             let marks = self.volume(place.volume, true)?.survey(|survey| {
                 let folder = output_folder(survey, below);
                 all.extend(folder.map(|folder| mark_of_folder(place.volume, folder)));
-                if template.may_be_own(&output, spec)
+                if template.may_be_own(&output, spec.array.is_some())
                     && let Ok(sum) = Sum::unread(survey, below)
                 {
                     all.insert(mark_of_times(&path, sum.digest()));

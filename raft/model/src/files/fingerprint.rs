@@ -48,7 +48,7 @@ pub enum Fingerprint {
     Unreadable(String),
 }
 
-/// Marks where an output lies, by the `folder` of its fingerprint. Other volumes can have its inode.
+/// Marks an output by the `folder` of its fingerprint. Other volumes can have the same inode.
 pub fn mark_of_folder(volume: &str, folder: u64) -> u64 {
     mix(volume, folder)
 }

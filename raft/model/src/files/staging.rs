@@ -321,8 +321,8 @@ impl Output {
 
     /// False if all tasks of a job write to the [`Output::path_on_volume`] of this template, which
     /// is `resolved` for one of them.
-    pub fn may_be_own(&self, resolved: &Output, spec: &crate::jobs::spec::JobSpec) -> bool {
-        spec.array.is_none() || self.path_on_volume() != resolved.path_on_volume()
+    pub fn may_be_own(&self, resolved: &Output, is_array: bool) -> bool {
+        !is_array || self.path_on_volume() != resolved.path_on_volume()
     }
 
     /// True if each match gets its own name in the destination.
