@@ -213,6 +213,30 @@ def test_swapped_output_folder_is_noticed_beside_a_trusted_volume(site, swapped)
     assert study("new") == "new"
 
 
+def test_tasks_on_fuse_need_destinations_of_their_own(site):
+    def study(destination, text, code=0):
+        step = ["--study", "fuse-out", "--watch", "none", "--array", "0-1"]
+        script = f"echo {text} >n$GO_TASK_ID"
+        output = f"n*:fuse-out/{destination}/"
+        return site.run(*step, "--output", output, "--wrap", script, code=code)
+
+    site.on("process1", "mkdir fuse-out fuse-out.real; bindfs fuse-out.real fuse-out")
+    try:
+        site.volume("fuse-out", "--rw", "--trust-times", nodes=["process1"])
+        site.wait_volume("fuse-out", nodes=["process1"])
+        assert "a destination of its own" in study("top/all", "old", code=125)
+        assert site.on("process1", "ls fuse-out") == ""
+        study("top/{task}", "old")
+        site.on("process1", "mv fuse-out/top fuse-out/old")
+        study("top/{task}", "newer")
+        site.on("process1", "cd fuse-out; rm -r top; mv old top")
+        study("top/{task}", "newer")
+        assert site.on("process1", "cat fuse-out/top/*/n*") == "newer\nnewer\n"
+    finally:
+        site.admin("volume", "rm", "-y", "fuse-out")
+        site.on("process1", "umount -l fuse-out")
+
+
 def test_nodes_create_the_directory_of_each_user(site):
     site.volume("cache", "--rw", "--create-dirs", below="/$USER/models")
     site.run("--only-nodes", "process1", "-v", "cache", "--", "touch", "/mnt/n")

@@ -105,7 +105,8 @@ impl Inputs {
                 Err(error.with_hint(hint))
             }
         };
-        let found = fingerprints(caller, project, &paths, |_| false, unreliable).await?;
+        let answers = fingerprints(caller, project, &paths, |_| false, unreliable).await?;
+        let found = answers.paths;
         let state = caller.service.local_snapshot().data;
         let mut changed = Vec::new();
         let mut expected = Vec::new();

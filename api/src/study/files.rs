@@ -86,6 +86,13 @@ pub(super) struct Examined {
     pub(super) folders_changed_at: i64,
 }
 
+/// What the nodes say about some paths.
+pub(crate) struct Answers {
+    pub(crate) paths: Vec<Fingerprint>,
+    /// The volumes that cannot tell a folder from another with its name.
+    without_stamps: BTreeSet<String>,
+}
+
 struct Path {
     /// `VOLUME/PATH`.
     text: String,
@@ -112,7 +119,7 @@ pub(crate) async fn fingerprints(
     paths: &[&str],
     is_output: impl Fn(usize) -> bool,
     unreliable: impl Fn(Error) -> Result<(), Error>,
-) -> Result<Vec<Fingerprint>, Error> {
+) -> Result<Answers, Error> {
     let mut by_volume = BTreeMap::<_, Vec<usize>>::new();
     for (position, path) in paths.iter().enumerate() {
         let volume = VolumePath::split(path).volume;
@@ -122,7 +129,10 @@ pub(crate) async fn fingerprints(
         project: Some(project.into()),
         ..VolumeFilesQuery::default()
     };
-    let mut all = vec![Fingerprint::Missing; paths.len()];
+    let mut all = Answers {
+        paths: vec![Fingerprint::Missing; paths.len()],
+        without_stamps: BTreeSet::new(),
+    };
     for (volume, positions) in by_volume {
         let directory = volume_files::Directory::find(caller, volume, &query).await?;
         let state = caller.service.local_snapshot().data;
@@ -142,8 +152,11 @@ pub(crate) async fn fingerprints(
         while let Some(answer) = answers.next().await {
             let answer = answer?;
             check_reliable(&state, volume, answer.has_stamps).or_else(&unreliable)?;
+            if !answer.has_stamps {
+                all.without_stamps.insert(volume.into());
+            }
             for (found, at) in answer.paths.into_iter().zip(&mut positions) {
-                all[*at] = found;
+                all.paths[*at] = found;
             }
         }
     }
@@ -351,7 +364,11 @@ impl Paths {
             let texts = Vec::from_iter(paths.iter().map(|path| path.text.as_str()));
             let project = &self.steps[paths[0].step].project;
             let is_output = |at: usize| paths[at].usage.is_output();
-            found.extend(fingerprints(caller, project, &texts, is_output, Err).await?);
+            let answers = fingerprints(caller, project, &texts, is_output, Err).await?;
+            for path in paths {
+                path.check_writers(&self.steps[path.step].name, &answers)?;
+            }
+            found.extend(answers.paths);
         }
         let state = caller.service.local_snapshot().data;
         let mut all = Examined {
@@ -429,6 +446,21 @@ fn written_twice(step: &str, other: &str, path: &str) -> Error {
 }
 
 impl Path {
+    /// No task knows the final sizes and times of a shared output, so only the inode of the folder
+    /// above it shows that it is the one that was written.
+    fn check_writers(&self, step: &str, answers: &Answers) -> Result<(), Error> {
+        let (text, volume) = (&self.text, VolumePath::split(&self.text).volume);
+        if !self.usage.is_output() || !self.is_shared || !answers.without_stamps.contains(volume) {
+            return Ok(());
+        }
+        let message = format!(
+            "all its tasks write to {text:.200}, and the file system of that volume cannot tell \
+             whether an older folder has taken its place"
+        );
+        let hint = "give each task a destination of its own, with {task} or a column in the path";
+        Err(invalid(step, message, hint))
+    }
+
     fn judge(&self, step: &str, found: &Fingerprint) -> Result<Option<study::Digest>, Error> {
         let text = &self.text;
         match found {
