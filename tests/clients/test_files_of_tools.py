@@ -76,6 +76,13 @@ def test_shared_folder(cluster, python, folder):
     assert_sent(cluster, python, folder, [*case["rules"], *case["kept"]])
 
 
+def test_shared_invalid_rule(cluster, folder):
+    write(folder, {".goignore": CASES["invalid_rule"], "file": ""})
+    argv = ["goctl", "submit", "--image", cluster.image, "--upload=.", "--", "true"]
+    refused = cluster.start(argv, cwd=folder).wait(check=False)
+    assert "correct or remove that rule" in refused.stderr
+
+
 def random_rules(rng):
     return "".join(rng.choice(["", "", "!"]) + rule + "\n" for rule in rng.sample(RULES, 3))
 

@@ -201,6 +201,10 @@ test("the form passes the cases of goctl and Python @short", async ({ page, user
   expect(listed.sort()).toEqual([...kept, ...Object.keys(rules)].sort());
 
   await page.goto("/submit");
+  await attach(page, "Folder", createFolder({ ".goignore": cases.invalid_rule }));
+  await expect(page.getByRole("alert")).toContainText(`.goignore has the invalid rule ${cases.invalid_rule}`);
+
+  await page.goto("/submit");
   await page.getByText("Sheet options").click();
   for (const [index, [text, options, table]] of cases.sheets.entries()) {
     for (const key of ["header_row", "separator"]) {

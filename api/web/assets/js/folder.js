@@ -1,10 +1,14 @@
 // Selects the files of a folder that are uploaded, as `goctl submit --upload` does without Git.
 
+import { Refusal } from "./upload.js";
+
 const RULE_FILES = [".gitignore", ".goignore"];
 /** What version control, editors and interpreters keep for themselves. */
 const TOOL_FILES = [
   ".git", ".hg", ".svn", ".pixi", "__pycache__", ".ipynb_checkpoints", ".Rproj.user", ".DS_Store",
 ];
+/** Has the receipts of downloads, and the results that they have moved aside. No rule brings it back. */
+const RECEIPTS = ".goctl-results/";
 /** Captures the directory of downloaded results, or of an environment, which works only in place. */
 const ENVIRONMENT = /^(.+\/)(?:pyvenv\.cfg$|\.goctl-download$|conda-meta\/)/;
 const TOKENS = /(?<=^|\/)\*\*(?:\/|$)|\*+|\[(?:\[:\w+:\]|[^\]])+\]|\{[^{}]*\}|\\?./gs;
@@ -30,8 +34,8 @@ export async function select(files) {
     if (!rulesByDirectory.has(directory)) {
       const own = [];
       for (const name of RULE_FILES) {
-        const lines = (await decode(all.get(directory + name))).split(/\r?\n/);
-        for (const rule of lines.flatMap((line) => parse(directory, line))) {
+        const lines = (await decode(all.get(directory + name))).replaceAll("\ufeff", "").split(/\r\n?|\n/);
+        for (const rule of lines.flatMap((line) => parse(directory, name, line))) {
           own.push({ ...rule, isFinal: name === ".goignore" || !rule.isNegated });
         }
       }
@@ -47,6 +51,7 @@ export async function select(files) {
     for (const name of path.split(/(?<=\/)/)) {
       rules = await rulesOf(part, rules);
       part += name;
+      if (name === RECEIPTS) return part;
       const rule = rules.findLast(({ pattern, offset }) => pattern.test(part.slice(offset)));
       const isOfTool = TOOL_FILES.includes(name.replace("/", "")) || environments.has(part);
       if (rule?.isFinal ? !rule.isNegated : isOfTool) return part;
@@ -70,7 +75,7 @@ async function decode(file) {
 }
 
 /** The rule in a line of a `.gitignore`, as a list of one or none. */
-function parse(directory, line) {
+function parse(directory, name, line) {
   const [, negation, glob, slash] = line.match(/^(!?)(.*?)(\/?)(?:(?<!\\) +)?$/s);
   if (glob === "" || line.startsWith("#")) return [];
   const source = glob.replace(/^\//, "").replace(TOKENS, translate);
@@ -80,7 +85,8 @@ function parse(directory, line) {
     return [{ pattern, offset: directory.length, isNegated: negation !== "" }];
   } catch {
     // Git skips a malformed pattern too.
-    return [];
+    if (name === ".gitignore") return [];
+    throw new Refusal(`${directory}${name} has the invalid rule ${line}. Correct or remove that rule.`);
   }
 }
 
