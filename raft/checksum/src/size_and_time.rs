@@ -21,6 +21,13 @@ impl SizeAndTime {
         )
     }
 
+    /// As a record would have them: in whole milliseconds, and not before 1970.
+    pub fn as_recorded(size: u64, modified: SystemTime) -> SizeAndTime {
+        let since_1970 = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let modified_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
+        SizeAndTime::of_record(size, modified_ms)
+    }
+
     /// True if both are equal, and the time is known. The bytes may still differ.
     pub fn matches(self, other: impl Into<SizeAndTime>) -> bool {
         let other = other.into();

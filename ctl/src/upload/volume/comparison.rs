@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use api_types::files::record::{FileRecord, FileRecordKind, VolumeFilesQuery};
+use checksum::SizeAndTime;
 use notation::result_paths::unescape;
 
 use super::{Resumptions, VolumeCopy};
@@ -150,11 +150,8 @@ impl Candidate<'_> {
     /// Notes what is equal so far. A complete file takes precedence over a partial one.
     fn add_to(&self, resumptions: &mut Resumptions) {
         let Some(version) = self.version else { return };
-        let modified = self
-            .file
-            .modified
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let local = SizeAndTime::as_recorded(self.file.size, self.file.modified);
+        let remote = SizeAndTime::of_record(version.size, version.modified_ms);
         let resumption = match resumptions.get(self.name) {
             Some(Resumption::Skip | Resumption::Touch(_)) => return,
             _ if self.is_partial => Resumption::Continue {
@@ -162,7 +159,7 @@ impl Candidate<'_> {
                 partial: version,
             },
             _ if self.equal_bytes < self.file.size => return,
-            _ if modified.as_millis() == u128::from(version.modified_ms) => Resumption::Skip,
+            _ if local.matches(remote) => Resumption::Skip,
             _ => Resumption::Touch(version),
         };
         resumptions.insert(self.name.into(), resumption);

@@ -6,8 +6,9 @@
 use std::fs::{File, TryLockError};
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
+use checksum::SizeAndTime;
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, Stat, fstat, ftruncate, openat, statat, unlinkat};
 use tar::Header;
 
@@ -52,7 +53,7 @@ pub(super) enum Resumption {
 #[derive(Clone, Copy)]
 pub(super) struct Version {
     size: u64,
-    modified_ms: u128,
+    modified_ms: u64,
 }
 
 impl Resumption {
@@ -104,10 +105,8 @@ impl Version {
     }
 
     fn matches(self, stat: &Stat) -> bool {
-        let time = modified(stat)
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        size(stat) == self.size && time.as_millis() == self.modified_ms
+        let found = SizeAndTime::as_recorded(size(stat), modified(stat));
+        SizeAndTime::of_record(self.size, self.modified_ms).matches(found)
     }
 }
 
