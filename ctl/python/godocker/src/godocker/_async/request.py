@@ -50,7 +50,7 @@ async def complete(
     if "worksheet" in options:
         options["worksheet"] = str(options["worksheet"])
     if "header_row" in options:
-        options["header_row"] = int(options["header_row"])
+        options["header_row"] = _row_number(options["header_row"])
     prepared = await call_goctl(
         config,
         "prepare",
@@ -84,6 +84,12 @@ def texts(argument: str, values: PathName | Iterable[PathName]) -> list[str]:
     if not isinstance(values, Iterable):
         raise TypeError(f"{argument} takes a name, or a list of names")
     return [os.fspath(value) for value in values]
+
+
+def _row_number(value: str | int) -> int:
+    if not str(value).isdecimal():
+        raise InputError(f"sheet_options['header_row'] is {value!r:.50}: use the number of a row")
+    return int(value)
 
 
 def _with_inputs(request: Json, inputs: LocalInputs) -> Json:
