@@ -6,20 +6,24 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from nodes import PASSWORD
+from support.packages import examples
+from test_environments import IMAGE
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def test_wheel_runs_the_first_command_of_the_readme(login, packages, tmp_path):
-    packages.add_wheel("tabulate", "1.0")
+@pytest.fixture
+def run(login, tmp_path):
+    """Runs a command as a user who has installed the wheel and logged in."""
     [wheel] = ROOT.glob("dist/godocker-*-manylinux*.whl")
-    laptop = shutil.copytree(ROOT / "docs/examples/everyday", tmp_path / "study")
     env = {"PATH": f"{tmp_path}/venv/bin:{os.defpath}", "HOME": str(tmp_path)}
 
-    def run(*argv, input=""):
+    def run(*argv, input="", cwd=tmp_path):
         done = subprocess.run(
-            argv, cwd=laptop, env=env, input=input, stdout=subprocess.PIPE, text=True, check=True
+            argv, cwd=cwd, env=env, input=input, stdout=subprocess.PIPE, text=True, check=True
         )
         return done.stdout.strip()
 
@@ -27,8 +31,19 @@ def test_wheel_runs_the_first_command_of_the_readme(login, packages, tmp_path):
     run("pip", "install", "--no-index", "--find-links", os.environ["WHEELS"], wheel)
     assert run("sh", "-c", "command -v goctl") == f"{tmp_path}/venv/bin/goctl"
     run("goctl", *login, input=PASSWORD)
-    run("sh", "-c", re.search(r"^goctl .*", (ROOT / "README.md").read_text(), re.M)[0])
+    return run
+
+
+def test_wheel_runs_the_first_command_of_the_readme(run, packages, tmp_path):
+    packages.add_wheel("tabulate", "1.0")
+    laptop = shutil.copytree(ROOT / "docs/examples/everyday", tmp_path / "study")
+    run("sh", "-c", re.search(r"^goctl .*", (ROOT / "README.md").read_text(), re.M)[0], cwd=laptop)
     results = [(laptop / "results" / task / "gc.txt").read_text() for task in ("0_liver", "1_lung")]
     assert [len(text.split()) for text in results] == [12, 14]
     program = "import godocker; print(next(godocker.Cluster().jobs(include_finished=True)).name)"
     assert run("python", "-c", program) == "analyse"
+
+
+def test_wheel_runs_the_examples_of_the_handbook(run):
+    program = "\n".join(examples("python")).replace("debian:12", IMAGE)
+    assert run("python", "-", input=program) == "".join(examples("text")).strip()

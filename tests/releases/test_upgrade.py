@@ -63,7 +63,15 @@ def fill(site, provider):
     return check, jobs_3, jobs_4
 
 
-def upgrade_node_by_node(site, check):
+def check_goctl_inside(site, job):
+    """The goctl that a container has got before the upgrade submits a job, and reads its result."""
+    inside = ["bob", "exec", job, "--", "goctl"]
+    old = site.goctl("bob", "--version", programs=OLD)
+    assert site.goctl(*inside, "--version") == old
+    assert site.goctl(*inside, "run", "-q", *scenario.SMALL, "--", "echo", "child") == "child"
+
+
+def upgrade_node_by_node(site, check, container_job):
     """Returns the jobs that it has started meanwhile."""
     version, jobs = site.cluster_version(), []
     # docker1 is the last, so the others can return to the old release.
@@ -85,6 +93,7 @@ def upgrade_node_by_node(site, check):
         install(site, name, programs)
         scenario_2.check_chains(site, chains)
         jobs.append(scenario.start_long_job(site))
+        check_goctl_inside(site, container_job)
         check()
         assert site.cluster_version() == version
     install(site, "docker1", PROGRAMS)
@@ -130,12 +139,14 @@ def test_everything_is_as_before():
         version = site.cluster_version()
 
         if jobs_4:
-            jobs += upgrade_node_by_node(site, check)
+            jobs += upgrade_node_by_node(site, check, jobs[1])
         else:
             names = [*site.heads, "process1", "process2", "docker1"]
             upgrade_together(site, names + [workstation.NAME] * bool(jobs_3))
         scenario.check_job_api(site, version)
         scenario.check_default_memory(site)
+        if jobs_4:
+            check_goctl_inside(site, jobs[1])
 
         (site.root / "end").touch()
         for job in jobs:
