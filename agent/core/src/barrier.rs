@@ -8,7 +8,6 @@ use std::sync::{Mutex, PoisonError};
 
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
-use model::since;
 use model::{FencingToken, JobId, NodeId, State};
 use tokio::sync::watch;
 
@@ -70,8 +69,7 @@ impl Barriers {
             };
             need_not_call || barrier.arrived.contains(&rank)
         };
-        // Nodes of version 1 do not call.
-        if !state.has(since::BARRIERS) || (0..job.spec.width()).all(is_ready) {
+        if (0..job.spec.width()).all(is_ready) {
             barrier.is_open.send_replace(true);
         }
         barrier.is_open.subscribe()

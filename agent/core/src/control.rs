@@ -10,7 +10,6 @@ use model::jobs::idle::IdlePolicy;
 use model::jobs::signal::Signal;
 use model::jobs::spec::JobSpec;
 use model::limits::{EARLY_WARNING_DELAY, SUSPENDED_GRACE_PERIOD_MAX};
-use model::since;
 use model::unit::Millis;
 
 use crate::progress::{Running, StopCondition};
@@ -256,15 +255,12 @@ impl Running {
         &self,
         spec: &JobSpec,
         stop: Option<StopCondition>,
-        cluster_version: u8,
     ) -> Option<ControlEvent> {
         let is_committed = self
             .control
             .desired
             .is_some_and(|desired| desired.is_timed_out);
-        let is_due = stop?.cause == StopCause::TimeLimit
-            && cluster_version >= since::COMMITTED_TIMEOUTS
-            && !is_committed;
+        let is_due = stop?.cause == StopCause::TimeLimit && !is_committed;
         self.time_limit(spec)
             .filter(|_| is_due)
             .map(ControlEvent::TimedOut)

@@ -1,6 +1,6 @@
 //! The order in which an attempt gets its inputs.
 //!
-//! No step can be repeated in the same directory: the record of what the attempt was given would
+//! No part can be repeated in the same directory: the record of what the attempt was given would
 //! then include its checkpoint, which must count as its own work. After a restart, the directory is
 //! therefore cleared first.
 
@@ -8,7 +8,7 @@ use model::jobs::spec::JobSpec;
 
 /// A part of [`Action::FetchInputs`](crate::next_action::Action::FetchInputs).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum InputStep {
+pub enum InputPart {
     /// Unpack the uploads.
     Uploads,
     /// Fetch the results of earlier jobs.
@@ -21,19 +21,19 @@ pub enum InputStep {
     Checkpoint,
 }
 
-/// The steps that the attempts of a job have.
-pub fn input_steps(spec: &JobSpec) -> Vec<InputStep> {
+/// The parts that the attempts of a job have.
+pub fn input_order(spec: &JobSpec) -> Vec<InputPart> {
     let lineage = spec.attachments().lineage();
     let has_uploads = !spec.attachments().files.is_empty() || lineage.row_upload().is_some();
     let takes_results = !lineage.inputs.is_empty();
     let names_inputs = spec.staging.iter().any(|own| !own.inputs.is_empty());
-    let steps = [
-        (InputStep::Uploads, has_uploads),
-        (InputStep::Results, takes_results),
-        (InputStep::RecordGiven, has_uploads || takes_results),
-        (InputStep::NamedInputs, names_inputs),
-        (InputStep::Checkpoint, spec.checkpoint().is_some()),
+    let parts = [
+        (InputPart::Uploads, has_uploads),
+        (InputPart::Results, takes_results),
+        (InputPart::RecordGiven, has_uploads || takes_results),
+        (InputPart::NamedInputs, names_inputs),
+        (InputPart::Checkpoint, spec.checkpoint().is_some()),
     ];
-    let needed = steps.into_iter().filter(|(_, is_needed)| *is_needed);
-    needed.map(|(step, _)| step).collect()
+    let needed = parts.into_iter().filter(|(_, is_needed)| *is_needed);
+    needed.map(|(part, _)| part).collect()
 }

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::error_chain::error_chain;
-use agent_core::inputs::{InputStep, input_steps};
+use agent_core::inputs::{InputPart, input_order};
 use model::Bytes;
 use model::files::fingerprint::InputsDigest;
 use model::files::staging::StagingAccess;
@@ -170,9 +170,9 @@ impl Transfer {
         let takes_results = !spec.attachments().lineage().inputs.is_empty();
         let mut taken = results::Taken::default();
         let mut read = InputsDigest::default();
-        for step in input_steps(spec) {
-            match step {
-                InputStep::Uploads => {
+        for part in input_order(spec) {
+            match part {
+                InputPart::Uploads => {
                     let uploads = self.uploads(node.cache)?;
                     self.unpack_uploads(node, &uploads, &mut options)
                         .map_err(about("upload"))?;
@@ -181,8 +181,8 @@ impl Transfer {
                         self.mount(storage).map_err(about("upload"))?;
                     }
                 }
-                InputStep::Results => taken = self.fetch_results(node, &mut options)?,
-                InputStep::RecordGiven => {
+                InputPart::Results => taken = self.fetch_results(node, &mut options)?,
+                InputPart::RecordGiven => {
                     if takes_results || node.layer_owner.is_none() {
                         storage
                             .record_given(&self.attempt_dir, &self.ids, &taken.origins)
@@ -190,7 +190,7 @@ impl Transfer {
                     }
                     self.mount_results(node, std::mem::take(&mut taken.mounts))?;
                 }
-                InputStep::NamedInputs => {
+                InputPart::NamedInputs => {
                     let paths =
                         self.fetch_named_inputs(secrets, node.cache, &mut read, &mut options)?;
                     self.record_fetched(storage, &paths)?;
@@ -201,7 +201,7 @@ impl Transfer {
                             .map_err(about("inputs"))?;
                     }
                 }
-                InputStep::Checkpoint => {
+                InputPart::Checkpoint => {
                     let note = self.restore_checkpoint(node.cache, &mut options)?;
                     taken.notes.extend(note);
                 }

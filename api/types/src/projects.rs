@@ -205,7 +205,6 @@ pub struct Queue {
     #[serde(default)]
     pub spec: QueueRequest,
     /// Memory of jobs that request none. Absent if they get 1 GiB.
-    // Not in `spec`, where `goctl` 0.1.0 rejects unknown fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_memory: Option<DefaultMemory>,
     /// Number of active jobs in the queue.

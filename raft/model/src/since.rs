@@ -22,8 +22,6 @@ pub const REMOVAL_OF_FOREIGN_KEYS: u8 = 2;
 pub const LARGE_REQUESTS: u8 = 2;
 /// The log records the promotions of jobs that have waited too long.
 pub const LONGEST_WAIT: u8 = 2;
-/// A node commits that an attempt has reached its time limit.
-pub const COMMITTED_TIMEOUTS: u8 = 3;
 /// Cancellations, requeues, holds, suspensions and edits respect each other, and the roles behind
 /// them.
 pub const STRICT_CONTROL: u8 = 3;

@@ -46,10 +46,10 @@ impl Sessions {
         connection: &Connection,
         status: &dyn LeaderStatus,
     ) -> bool {
-        // Nodes of cluster version 1 have no instance, and a clone of the memory has the same.
+        // A clone of the memory has the same instance.
         let is_other = |known: &Session| {
             let has_moved = known.connection.remote_addr().ip() != connection.remote_addr().ip();
-            known.instance != 0 && instance != 0 && (known.instance != instance || has_moved)
+            known.instance != instance || has_moved
         };
         while let Some(current) = self.get(node)
             && is_other(&current)

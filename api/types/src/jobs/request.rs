@@ -407,7 +407,7 @@ pub struct BatchSubmitRequest {
     /// Jobs to submit, from 1 to 10,000.
     #[serde(deserialize_with = "deserialize_jobs")]
     pub jobs: Vec<JobRequest>,
-    /// The local files of their scripts. Heads before release 0.4 refuse this field.
+    /// The local files of their scripts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scripts: Vec<BatchScript>,
     /// The local file of the batch itself, so that a correction notices its edit.

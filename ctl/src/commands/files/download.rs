@@ -655,7 +655,7 @@ impl<'a> Writer<'a> {
         let mut may_replace = true;
         if let Some(local) = &replaced {
             let changed_at = local.modified()?;
-            // Nodes of earlier releases round the times of uploads down to seconds.
+            // The uploads of earlier releases have their times in whole seconds.
             let lead = changed_at.duration_since(modified(record));
             let is_newer = lead.is_ok_and(|lead| lead >= Duration::from_secs(1));
             let is_same = has_size_and_time(local, record);

@@ -91,16 +91,12 @@ impl AttemptRunner {
                 return std::future::pending().await;
             };
             let stop = self.persisted.stop;
-            let version = self
-                .shared
-                .cluster_version
-                .load(std::sync::atomic::Ordering::Relaxed);
             let (reconciler, now) = (&mut self.control.reconciler, clock::boottime());
             running.set_desired(*self.control.desired.borrow_and_update(), &spec, stop, now);
             let adjustment = reconciler.next_adjustment(running, &spec, is_stopping, now);
             let event = reconciler.event(running, *extension.borrow_and_update());
             let event = running
-                .timed_out_event(&spec, stop, version)
+                .timed_out_event(&spec, stop)
                 .or(event)
                 .or(running.memory_event(*memory_needed.borrow_and_update()))
                 .or(running.kept_event(*kept_with.borrow_and_update()));

@@ -85,7 +85,11 @@ async fn send(
     let client = session.client()?;
     match super::post(client, request(), &args.job, &batch).await {
         // A job that submits batches must keep working while the heads are upgraded.
-        Err(error) if error.kind == ErrorKind::Usage && client.has_older_head() => {
+        Err(error)
+            if error.kind == ErrorKind::Usage
+                && batch.file.is_some()
+                && client.has_older_head() =>
+        {
             batch.file = None;
             super::post(client, request(), &args.job, &batch).await
         }

@@ -39,7 +39,9 @@ impl World {
         if let Adjustment::Signal(_) = adjustment {
             run.reconciler.on_signalled(running);
         }
-        let timed_out = running.timed_out_event(spec, state.stop, version);
+        // The logs of earlier versions have no such event.
+        let timed_out = running.timed_out_event(spec, state.stop);
+        let timed_out = timed_out.filter(|_| version >= 3);
         let is_known = running
             .control
             .desired

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use agent_core::barrier::Point;
 use agent_core::chain::Turn;
-use agent_core::inputs::{InputStep, input_steps};
+use agent_core::inputs::{InputPart, input_order};
 use agent_core::next_action::Action;
 use agent_core::outcome::{AttemptOutcome, input_failed};
 use agent_core::run_state::{Leftovers, TurnState};
@@ -32,8 +32,8 @@ const STALL_TIMEOUT: u64 = 1_000;
 pub(in crate::sim) struct StagesDone {
     /// False while its directory could have the files of a lost run.
     is_cleared: bool,
-    /// The steps that have written to its directory.
-    fetched: Vec<InputStep>,
+    /// The parts that have written to its directory.
+    fetched: Vec<InputPart>,
     /// Its prolog has run, and no epilog since.
     is_prepared: bool,
     has_inputs: bool,
@@ -170,20 +170,20 @@ impl World {
         Ok(())
     }
 
-    /// The agent may crash after each step.
+    /// The agent may crash after each part.
     fn fetch_inputs(&mut self, agent: usize, assignment: &Assignment) -> Result<()> {
         let own = assignment.attempt_ref();
-        for step in input_steps(&assignment.spec) {
+        for part in input_order(&assignment.spec) {
             let done = self.ground_truth.stages.entry(own).or_default();
-            done.fetched.push(step);
-            let is_rare = step < InputStep::NamedInputs;
+            done.fetched.push(part);
+            let is_rare = part < InputPart::NamedInputs;
             if self.has_fault(if is_rare { 300 } else { 30 }) {
-                self.cover(match step {
-                    InputStep::Uploads => "an agent crashed after it had unpacked uploads",
-                    InputStep::Results => "an agent crashed after it had fetched results",
-                    InputStep::RecordGiven => "an agent crashed after it had recorded inputs",
-                    InputStep::NamedInputs => "an agent crashed after it had fetched named inputs",
-                    InputStep::Checkpoint => "an agent crashed after it had restored a checkpoint",
+                self.cover(match part {
+                    InputPart::Uploads => "an agent crashed after it had unpacked uploads",
+                    InputPart::Results => "an agent crashed after it had fetched results",
+                    InputPart::RecordGiven => "an agent crashed after it had recorded inputs",
+                    InputPart::NamedInputs => "an agent crashed after it had fetched named inputs",
+                    InputPart::Checkpoint => "an agent crashed after it had restored a checkpoint",
                 });
                 self.crash_agent(agent);
                 return Ok(());
@@ -283,7 +283,7 @@ impl World {
         let fetched = &done.fetched;
         let mut since_checkpoint = fetched
             .iter()
-            .skip_while(|step| **step != InputStep::Checkpoint);
+            .skip_while(|part| **part != InputPart::Checkpoint);
         ensure!(
             since_checkpoint.nth(1).is_none(),
             "directory: the checkpoint of {attempt} counts as an input: {fetched:?}"
