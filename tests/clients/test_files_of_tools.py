@@ -76,11 +76,12 @@ def test_shared_folder(cluster, python, folder):
     assert_sent(cluster, python, folder, [*case["rules"], *case["kept"]])
 
 
-def test_shared_invalid_rule(cluster, folder):
-    write(folder, {".goignore": CASES["invalid_rule"], "file": ""})
+def test_shared_invalid_rules(cluster, folder):
     argv = ["goctl", "submit", "--image", cluster.image, "--upload=.", "--", "true"]
-    refused = cluster.start(argv, cwd=folder).wait(check=False)
-    assert "correct or remove that rule" in refused.stderr
+    for rule in CASES["invalid_rules"]:
+        write(folder, {".goignore": rule, "file": ""})
+        refused = cluster.start(argv, cwd=folder).wait(check=False)
+        assert "correct or remove that rule" in refused.stderr, rule
 
 
 def random_rules(rng):

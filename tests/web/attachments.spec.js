@@ -200,9 +200,11 @@ test("the form passes the cases of goctl and Python @short", async ({ page, user
   const listed = (await user.goctl("logs", "-f", await submit(page))).split("\n");
   expect(listed.sort()).toEqual([...kept, ...Object.keys(rules)].sort());
 
-  await page.goto("/submit");
-  await attach(page, "Folder", createFolder({ ".goignore": cases.invalid_rule }));
-  await expect(page.getByRole("alert")).toContainText(`.goignore has the invalid rule ${cases.invalid_rule}`);
+  for (const rule of cases.invalid_rules) {
+    await page.goto("/submit");
+    await attach(page, "Folder", createFolder({ ".goignore": rule }));
+    await expect(page.getByRole("alert")).toContainText(`.goignore has the invalid rule ${rule}`);
+  }
 
   await page.goto("/submit");
   await page.getByText("Sheet options").click();

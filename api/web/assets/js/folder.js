@@ -78,9 +78,9 @@ async function decode(file) {
 function parse(directory, name, line) {
   const [, negation, glob, slash] = line.match(/^(!?)(.*?)(\/?)(?:(?<!\\) +)?$/s);
   if (glob === "" || line.startsWith("#")) return [];
-  const source = glob.replace(/^\//, "").replace(TOKENS, translate);
   const start = glob.includes("/") ? "^" : "(?:^|/)";
   try {
+    const source = glob.replace(/^\//, "").replace(TOKENS, translate);
     const pattern = new RegExp(`${start}${source}(?<!/)${slash || "/?"}$`);
     return [{ pattern, offset: directory.length, isNegated: negation !== "" }];
   } catch {
@@ -91,6 +91,7 @@ function parse(directory, name, line) {
 }
 
 function translate(token, offset, whole) {
+  if (token === "\\" || token === "{") throw new SyntaxError("nothing completes it");
   if (token === "**/") return "(?:.*/)?";
   if (token === "**" && whole.slice(offset - 1) === "/**") return ".+";
   if (token.startsWith("*")) return "[^/]*";
