@@ -5,7 +5,9 @@ import os
 import subprocess
 import sys
 import time
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import godocker
 
@@ -56,6 +58,15 @@ for path, target in (("work/out", "folders"), ("work/out/numbers.txt", "files"))
 assert sorted(tree("files")) == ["0_liver.txt", "2_.._lung_é.txt"]
 array.download("./work/out/numbers.txt", "numbers.txt", indices="0")
 assert list(tree("numbers")) == ["0_liver.txt"]
+for wrong, field in ({"indices": "x"}, "indices"), ({"states": ["nope"]}, "states"):
+    selection: dict[str, Any] = dict(wrong)
+    for call in array.tasks, array.task_logs, partial(array.download, "work/out", "none"):
+        try:
+            list(call(**selection) or ())
+        except godocker.ApiError as refusal:
+            assert str(refusal).startswith(f"{field}: `"), refusal
+        else:
+            raise AssertionError(f"{call} accepts {wrong}")
 task = cluster.job(array.id, 0)
 task.download("work/out/", "new/one")
 assert tree("new/one") == tree("folders/0_liver")

@@ -41,14 +41,23 @@ def find_goctl() -> str:
     for file in package.files or ():
         if file.name in ("goctl", "goctl.exe") and os.path.isfile(own := str(file.locate())):
             return own
-    if program := shutil.which("goctl"):
-        said = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
-        if said.stdout.split()[:2] == ["goctl", package.version]:
+    for folder in os.get_exec_path():
+        program = shutil.which("goctl", path=folder)
+        if program and _version(program) == package.version:
             return program
     raise ConfigError(
         f"this call needs goctl {package.version} on the path: download it, or a wheel that "
         "contains it, from the web UI of the cluster"
     )
+
+
+def _version(program: str) -> str | None:
+    try:
+        said = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
+    except OSError:
+        return None
+    words = said.stdout.split()
+    return words[1] if words[1:] and words[0] == "goctl" else None
 
 
 def environment(config: Config, folder: Path) -> dict[str, str]:

@@ -1,7 +1,10 @@
 """Puts the arguments of this package in place of the options of goctl in a message."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+
+from .errors import ApiError
 
 # The arguments that stand for the options in the messages of `goctl python`.
 LOCAL_ARGUMENTS = {
@@ -16,8 +19,8 @@ LOCAL_ARGUMENTS = {
 }
 FLAGS = ("changed", "failed", "cancelled", "missing", "resume", "accept", "with_consumers")
 RERUN_ARGUMENTS = LOCAL_ARGUMENTS | {flag: f"{flag}=True" for flag in FLAGS}
-# The fields of a `RerunRequest` whose arguments have other names.
-RERUN_FIELDS = {"only_tasks": "indices", "tasks": "indices", "changes": ""}
+# The fields of a selection of tasks, or of a `RerunRequest`, whose arguments have other names.
+FIELDS = {"only_tasks": "indices", "tasks": "indices", "state": "states", "changes": ""}
 
 # The form in which a head recommends a correction. A script is followed by "first".
 CORRECTION = (
@@ -29,6 +32,19 @@ CORRECTION = (
 # Any other command stays one for the shell, with its options.
 COMMAND = r"`goctl [^`]*`|\bgoctl [a-z][^,;:]*"
 OPTION = r"--without (?P<without>\d+|JOB)|--(?P<option>[a-z][a-z-]*)(?P<value> (?:FILE|PATH)\b)?"
+
+
+@contextmanager
+def own_fields() -> Iterator[None]:
+    """Lets a refusal name arguments in place of `FIELDS`."""
+    try:
+        yield
+    except ApiError as error:
+        error.detail = error.detail.removeprefix(f"{error.field}: ")
+        error.field = FIELDS.get(error.field or "", error.field) or None
+        for invalid in error.errors:
+            invalid.field = FIELDS.get(invalid.field, invalid.field)
+        raise
 
 
 def rename(text: str | None, arguments: Mapping[str, str]) -> str:

@@ -5,6 +5,7 @@ import math
 import os
 from asyncio import sleep
 from collections.abc import AsyncIterator, Callable, Iterable
+from pathlib import Path
 from time import monotonic
 from typing import Any, Literal, Self, Unpack
 
@@ -15,6 +16,7 @@ from .._program import PathName
 from .._records import LogPart, Record
 from .._responses import is_finished, parsed
 from .._rows import Row
+from .._wording import own_fields
 from ..errors import ApiError, Error, IncompleteError, InputError, JobFailedError
 from ..rest import AuthenticatedClient, models
 from ..rest.api.files import list_files
@@ -135,6 +137,7 @@ class AsyncJob:
                 later run of this job whose results must not count
             dry_run: send the local files and return the plan, but submit none of its jobs
         """
+        indices = _selection(indices)
         if self.task is not None and indices is not None:
             raise InputError(f"indices: {self} is one task: select from cluster.job({self.id})")
         inputs = LocalInputs(
@@ -188,6 +191,7 @@ class AsyncJob:
             allow_missing_results: sort also if the result of a successful task could not be read
             allow_outdated: return `fields` also if the results are outdated
         """
+        indices = _selection(indices)
         if has_fields := fields or sort is not None:
             await self._check_currency(indices, allow_outdated)
         warned: set[str] = set()
@@ -207,7 +211,8 @@ class AsyncJob:
                 sort=UNSET if sort is None else sort,
                 allow_missing_results=allow_missing_results or UNSET,
             )
-            page = parsed(response)
+            with own_fields():
+                page = parsed(response)
             for warning in set(page.warnings or []) - warned:
                 warned.add(warning)
                 logging.getLogger("godocker").warning("job %s: %s", self, warning)
@@ -250,7 +255,8 @@ class AsyncJob:
         return [{key: row.get(key) for key in keys} for row in rows]
 
     async def _check_currency(self, indices: str | None, allow_outdated: bool) -> None:
-        await check_currency(self._http, str(self), indices, allow_outdated=allow_outdated)
+        with own_fields():
+            await check_currency(self._http, str(self), indices, allow_outdated=allow_outdated)
 
     async def task_logs(
         self,
@@ -271,15 +277,16 @@ class AsyncJob:
         missing = []
         state = ",".join(texts("states", states)) or None
         records = read_records(
-            self._http, self._url, logs=stream, tail=tail, tasks=indices, state=state
+            self._http, self._url, logs=stream, tail=tail, tasks=_selection(indices), state=state
         )
-        async for record in records:
-            if record.kind == "task":
-                task = record
-            elif record.kind != "file":
-                missing.append(record.missing(task))
-            elif record.content:
-                yield LogPart(task.task, task.entry, record.content)
+        with own_fields():
+            async for record in records:
+                if record.kind == "task":
+                    task = record
+                elif record.kind != "file":
+                    missing.append(record.missing(task))
+                elif record.content:
+                    yield LogPart(task.task, task.entry, record.content)
         if missing:
             raise IncompleteError(missing)
 
@@ -386,7 +393,7 @@ class AsyncJob:
                 missing, or if tasks have not succeeded and `states` has not selected them
             OutdatedError: if the results are outdated, unless `allow_outdated` is set
         """
-        selected = ",".join(texts("states", states))
+        indices, selected = _selection(indices), ",".join(texts("states", states))
         options: dict[str, bool | list[str]] = {
             "indices": [] if indices is None else [indices],
             "states": [selected] if selected else [],
@@ -397,8 +404,9 @@ class AsyncJob:
             "allow_outdated": bool(allow_outdated),
             "quiet": True,
         }
-        operands = [str(self), _normalized(path), os.fspath(target)]
-        outcome = await run_goctl(self._http.config, ["files", "save"], options, operands)
+        operands = [str(self), _normalized(path), str(Path(target))]
+        with own_fields():
+            outcome = await run_goctl(self._http.config, ["files", "save"], options, operands)
         if outcome.exit_code:
             raise Error(f"job {self}: goctl has ended with the status {outcome.exit_code}")
 
@@ -462,6 +470,12 @@ class AsyncPlan:
         return statuses
 
 
+def _selection(indices: object) -> str | None:
+    if indices is not None and not isinstance(indices, str | int):
+        raise InputError(f'indices is {indices!r:.50}: use a text such as "1-5,9"')
+    return None if indices is None else str(indices)
+
+
 def _normalized(path: str) -> str:
     """Returns a path in the directory of a job as its records have it."""
-    return "/".join(part for part in path.split("/") if part not in ("", "."))
+    return "/".join(part for part in os.fspath(path).split("/") if part not in ("", "."))

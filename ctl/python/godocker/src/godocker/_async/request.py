@@ -16,6 +16,7 @@ from .goctl import call_goctl
 # goctl decides whether the rows of a longer request become an upload.
 PLAIN_CHARS_MAX = 1_000_000
 UPLOAD_ID_PREFIX = "sha256:"
+SHEET_OPTIONS = ("worksheet", "header_row", "separator", "keep")
 
 Json = dict[str, Any]
 
@@ -46,18 +47,13 @@ async def complete(
     has_files |= inputs.sheet is not None or inputs.script_file is not None
     if not has_files and rerun_of is None and len(json.dumps(request)) <= PLAIN_CHARS_MAX:
         return request, {}
-    options = dict(inputs.sheet_options or {})
-    if "worksheet" in options:
-        options["worksheet"] = str(options["worksheet"])
-    if "header_row" in options:
-        options["header_row"] = _row_number(options["header_row"])
     prepared = await call_goctl(
         config,
         "prepare",
         request=request,
         rerun_of=rerun_of,
         sheet=None if inputs.sheet is None else path_text(inputs.sheet),
-        sheet_options=options,
+        sheet_options=_sheet_options(inputs.sheet_options or {}),
         script_file=None if inputs.script_file is None else path_text(inputs.script_file),
     )
     files = prepared["files"].items()
@@ -86,10 +82,17 @@ def texts(argument: str, values: PathName | Iterable[PathName]) -> list[str]:
     return [os.fspath(value) for value in values]
 
 
-def _row_number(value: str | int) -> int:
-    if not str(value).isdecimal():
-        raise InputError(f"sheet_options['header_row'] is {value!r:.50}: use the number of a row")
-    return int(value)
+def _sheet_options(given: dict[str, str | int]) -> Json:
+    if not isinstance(given, dict) or not set(given) <= set(SHEET_OPTIONS):
+        raise InputError(f"sheet_options: use a dictionary with any of {', '.join(SHEET_OPTIONS)}")
+    options: Json = {}
+    for key, value in given.items():
+        is_number = key == "header_row"
+        if not isinstance(value, str | int) or (is_number and not str(value).isdecimal()):
+            kind = "the number of a row" if is_number else "a text"
+            raise InputError(f"sheet_options[{key!r}] is {value!r:.50}: use {kind}")
+        options[key] = int(value) if is_number else str(value)
+    return options
 
 
 def _with_inputs(request: Json, inputs: LocalInputs) -> Json:

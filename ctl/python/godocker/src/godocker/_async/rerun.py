@@ -5,7 +5,7 @@ from typing import Any
 
 import httpx
 
-from .._wording import RERUN_ARGUMENTS, RERUN_FIELDS, rename
+from .._wording import RERUN_ARGUMENTS, own_fields, rename
 from ..errors import ApiError
 from .request import LocalInputs, complete, key_header
 from .transport import Connection
@@ -36,11 +36,9 @@ async def request_plan(
     url = f"/api/v1/jobs/{id}/reruns"
     headers = key_header(idempotency_key)
     try:
-        response = await http.post(url, json=body, headers=headers, timeout=TIMEOUT)
+        with own_fields():
+            response = await http.post(url, json=body, headers=headers, timeout=TIMEOUT)
     except ApiError as error:
-        error.field = RERUN_FIELDS.get(error.field or "", error.field) or None
-        for invalid in error.errors:
-            invalid.field = RERUN_FIELDS.get(invalid.field, invalid.field)
         error.detail = rename(error.detail.removeprefix("only_tasks: "), RERUN_ARGUMENTS)
         error.hint = rename(error.hint, RERUN_ARGUMENTS) or None
         raise
