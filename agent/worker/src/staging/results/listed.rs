@@ -170,18 +170,26 @@ impl Fetch<'_> {
             };
             copied.is_ok()
         };
+        let mut written_max = input.written;
         let others = self.counted(input, |options| {
             as_user(work.ids(), || {
                 let mut others = Vec::new();
                 for (result, source) in results.iter().zip(sources) {
-                    if !source.is_some_and(|source| copy(&source, result, options)) {
+                    if source.is_some_and(|source| copy(&source, result, options)) {
+                        written_max = written_max.saturating_add(result.summary.bytes);
+                    } else {
                         others.push(result);
                     }
                 }
                 others
             })
         });
-        others.map_err(describe_fetch)
+        let others = others.map_err(describe_fetch)?;
+        if !others.is_empty() {
+            // A copy may have failed halfway.
+            input.written = input.written.min(written_max);
+        }
+        Ok(others)
     }
 
     /// Copies a result from the directory of its task with its inputs, or from the layer of an
