@@ -58,6 +58,7 @@ impl Transfer {
     ) -> Result<Vec<u64>, TransferError> {
         let entry = self.entry(cache)?;
         let spec = &self.assignment.spec;
+        let is_array = self.assignment.array.is_some() && spec.placement().nodes.is_none();
         let mut all = BTreeSet::new();
         for template in spec.staging.iter().flat_map(|it| &it.outputs) {
             let output = self.row(&entry).output(template)?;
@@ -69,7 +70,7 @@ impl Transfer {
             let marks = self.volume(place.volume, true)?.survey(|survey| {
                 let folder = output_folder(survey, below);
                 all.extend(folder.map(|folder| mark_of_folder(place.volume, folder)));
-                if template.may_be_own(&output, spec.array.is_some())
+                if template.may_be_own(&output, is_array)
                     && let Ok(sum) = Sum::unread(survey, below)
                 {
                     all.insert(mark_of_times(&path, sum.digest()));
