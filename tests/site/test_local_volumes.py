@@ -214,24 +214,29 @@ def test_swapped_output_folder_is_noticed_beside_a_trusted_volume(site, swapped)
 
 
 def test_tasks_on_fuse_need_destinations_of_their_own(site):
-    def study(destination, text, code=0):
-        step = ["--study", "fuse-out", "--watch", "none", "--array", "0-1"]
-        script = f"echo {text} >n$GO_TASK_ID"
-        output = f"n*:fuse-out/{destination}/"
-        return site.run(*step, "--output", output, "--wrap", script, code=code)
+    def study(folder, text, code=0):
+        step = ["--study", "fuse-out", "--watch", "none", "--each-row", sheet]
+        for kind in "bam", "bai":
+            step += ["--output", f"{{row.sample}}*.{kind}:fuse-out/top/{folder}/"]
+        return site.run(*step, "--wrap", f"echo {text} | tee $sample.bam >$sample.bai", code=code)
 
+    sheet = site.root / "fuse.csv"
+    sheet.write_text("sample,n\na,1\nb,2\n")
     site.on("process1", "mkdir fuse-out fuse-out.real; bindfs fuse-out.real fuse-out")
     try:
         site.volume("fuse-out", "--rw", "--trust-times", nodes=["process1"])
         site.wait_volume("fuse-out", nodes=["process1"])
-        assert "a destination of its own" in study("top/all", "old", code=125)
+        assert "a destination of its own" in study("all", "old", code=125)
         assert site.on("process1", "ls fuse-out") == ""
-        study("top/{task}", "old")
+        study("{row.sample}", "old")
         site.on("process1", "mv fuse-out/top fuse-out/old")
-        study("top/{task}", "newer")
+        study("{row.sample}", "newer")
+        jobs = site.goctl("alice", "ps", "--all", "-q")
+        study("{row.sample}", "newer")
+        assert site.goctl("alice", "ps", "--all", "-q") == jobs
         site.on("process1", "cd fuse-out; rm -r top; mv old top")
-        study("top/{task}", "newer")
-        assert site.on("process1", "cat fuse-out/top/*/n*") == "newer\nnewer\n"
+        study("{row.sample}", "newer")
+        assert site.on("process1", "cat fuse-out/top/*/*") == 4 * "newer\n"
     finally:
         site.admin("volume", "rm", "-y", "fuse-out")
         site.on("process1", "umount -l fuse-out")

@@ -309,13 +309,23 @@ impl Checks<'_> {
         if let Some(cause) = self.obstacle(file).await {
             self.warnings
                 .push(format!("the output to {shown} is likely to fail: {cause}"));
-        } else if has_files && !is_per_job(&target) && !is_by_index(spec, &target) {
+        } else if has_files
+            && !is_per_job(&target)
+            && !is_by_index(spec, &target)
+            && !self.continues_study(spec)
+        {
             self.warnings.push(format!(
                 "the output to {shown} replaces files of the same names there, and leaves all \
                  others, also those of an earlier run; {ALTERNATIVE}"
             ));
         }
         Some(())
+    }
+
+    /// The plan of a later run of a study decides which outputs are written again.
+    fn continues_study(&self, spec: &JobSpec) -> bool {
+        let step = spec.attachments().lineage().step.as_ref();
+        step.is_some_and(|step| self.state.study(self.owner, &step.study).is_some())
     }
 
     fn is_new(&mut self, destination: &str) -> bool {

@@ -160,7 +160,8 @@ pub(super) fn check_step(state: &State, step: &StudyStep, spec: &JobSpec) -> Res
     let Some(placeholder) = placeholders.find(is_refused) else {
         return Ok(());
     };
-    let message = format!("a path has {{{placeholder}}}, which changes while the task stays");
+    let message =
+        format!("a path has {{{placeholder}}}, which may differ in the next run of the study");
     Err(invalid(name, message, "use {row.COLUMN}, or a fixed name"))
 }
 

@@ -99,6 +99,8 @@ struct Path {
     usage: Use,
     /// The position of its step.
     step: usize,
+    /// The index of the first task that uses it.
+    task: u32,
     /// True if several tasks may use it.
     is_shared: bool,
 }
@@ -264,10 +266,17 @@ impl Use {
 
 impl Paths {
     /// Returns the position of a path of the current step among the files of the study.
-    pub(super) fn add(&mut self, step: &JobSpec, text: &str, usage: Use) -> Result<usize, Error> {
+    pub(super) fn add(
+        &mut self,
+        step: &JobSpec,
+        task: u32,
+        text: &str,
+        usage: Use,
+    ) -> Result<usize, Error> {
         let key = (text.trim_end_matches('/').to_owned(), usage);
         if let Some(position) = self.positions.get(&key) {
-            self.all[*position].is_shared = true;
+            let path = &mut self.all[*position];
+            path.is_shared |= path.task != task;
             return Ok(*position);
         }
         self.bytes += text.len();
@@ -279,6 +288,7 @@ impl Paths {
             text: key.0.clone(),
             usage,
             step: self.steps.len(),
+            task,
             is_shared: false,
         });
         self.positions.insert(key, self.all.len() - 1);
@@ -454,10 +464,11 @@ impl Path {
             return Ok(());
         }
         let message = format!(
-            "all its tasks write to {text:.200}, and the file system of that volume cannot tell \
-             whether an older folder has taken its place"
+            "its tasks share the destination {text:.200}, and the file system of that volume \
+             cannot tell whether an older folder has taken its place"
         );
-        let hint = "give each task a destination of its own, with {task} or a column in the path";
+        let hint =
+            "give each task a destination of its own, such as a folder named by {row.COLUMN}";
         Err(invalid(step, message, hint))
     }
 

@@ -93,7 +93,8 @@ pub(super) fn describe(
         ..Task::default()
     };
     for source in volume_inputs(spec, &row).map_err(refuse)? {
-        task.inputs.push(paths.add(spec, &source, Use::Input)?);
+        task.inputs
+            .push(paths.add(spec, index, &source, Use::Input)?);
     }
     let outputs = match &spec.staging {
         Some(staging) if !spec.only_waits(index) => &staging.outputs[..],
@@ -106,7 +107,7 @@ pub(super) fn describe(
                 true => Use::OutputFolder,
                 false => Use::Output,
             };
-            let position = paths.add(spec, &path, usage)?;
+            let position = paths.add(spec, index, &path, usage)?;
             if !template.may_be_own(&output, spec.array.is_some()) {
                 paths.share(position);
             }
@@ -120,7 +121,8 @@ pub(super) fn describe(
             let hint = "see `goctl volumes`, and the columns";
             return Err(invalid(&spec.name, message, hint));
         }
-        task.inputs.push(paths.add(spec, &path, Use::Watched)?);
+        task.inputs
+            .push(paths.add(spec, index, &path, Use::Watched)?);
     }
     // The order of the columns matters only for which one is the sample.
     let mut values = Vec::from_iter(columns.iter().zip(entry.split(row::SEPARATOR)));

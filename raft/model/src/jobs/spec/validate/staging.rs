@@ -136,7 +136,7 @@ impl JobSpec {
         let names_row = parts.any(|text| names_column(text, self.placeholder_columns()));
         if self.task_count() > 1 && !output.differs_by_task() && !names_row {
             let message = format!("all tasks would write to `{}`", excerpt(&target));
-            return Err((message, "put {task} into the destination"));
+            return Err((message, "put {task} or {row.COLUMN} into the destination"));
         }
         Ok(())
     }
