@@ -1,6 +1,7 @@
 //! Reads the entries of an array: `--each-row`, `--each-line` and `--from-json`.
 
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
 use notation::job::EntriesFormat;
 use notation::sheet::{self, Sheet, SheetOptions};
@@ -14,6 +15,12 @@ use crate::text;
 /// Reads a list like `--each-line`, whatever its lines look like.
 const AS_SHEET: &str = "--each-row FILE --header-row 0 --separator none --sheet-keep headers";
 const SIZE_HINT: &str = "put the file into a volume, and let each task of --array read its part";
+
+/// The steps of a study or batch often have one sheet, which is then parsed once.
+static LAST_SHEET: Mutex<Option<(SheetSource, Sheet)>> = Mutex::new(None);
+
+/// The name, the options and the bytes of a sheet.
+type SheetSource = (String, SheetOptions, Vec<u8>);
 
 /// Reads the entries in a file.
 ///
@@ -50,12 +57,7 @@ pub fn read_sheet(path: &Path, options: &SheetOptions, quiet: bool) -> Result<Sh
     let bytes = text::read_bytes(path, ENTRIES_BYTES_MAX, SIZE_HINT, &mut std::io::stdin());
     let bytes = bytes.map_err(|error| error.field("--each-row"))?;
     let name = format::sanitize(&text::display_name(path));
-    let sheet = sheet::read(
-        &name,
-        &bytes,
-        ENTRIES_BYTES_MAX.try_into().unwrap_or(usize::MAX),
-        options,
-    )?;
+    let sheet = parse_sheet(&name, bytes, options)?;
     if !quiet {
         let count = notation::format::grouped(sheet.rows.len() as u64);
         let plural = if sheet.rows.len() == 1 { "" } else { "s" };
@@ -70,6 +72,18 @@ pub fn read_sheet(path: &Path, options: &SheetOptions, quiet: bool) -> Result<Sh
     for warning in &sheet.warnings {
         crate::output::warn_once(&format!("{name}: {warning}"));
     }
+    Ok(sheet)
+}
+
+fn parse_sheet(name: &str, bytes: Vec<u8>, options: &SheetOptions) -> Result<Sheet, CliError> {
+    let source = (name.to_owned(), options.clone(), bytes);
+    let mut last = LAST_SHEET.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, sheet)) = last.as_ref().filter(|(known, _)| *known == source) {
+        return Ok(sheet.clone());
+    }
+    let bytes_max = ENTRIES_BYTES_MAX.try_into().unwrap_or(usize::MAX);
+    let sheet = sheet::read(name, &source.2, bytes_max, options)?;
+    *last = Some((source, sheet.clone()));
     Ok(sheet)
 }
 

@@ -703,18 +703,14 @@ impl JobOptions {
     /// # Errors
     /// Returns an error if `client` lacks a variable or file that an option refers to.
     pub fn apply(&self, request: &mut JobRequest, client: &dyn Client) -> Result<(), UsageError> {
-        if !self.is_empty() {
-            // Long lists are not copied.
+        if self.touches("entries") || self.touches("rows") {
+            *request = self.applied(json!(request), client)?;
+        } else if !self.is_empty() {
+            // No other option reads these lists, which would be slow as JSON.
             let entries = std::mem::take(&mut request.entries);
             let rows = std::mem::take(&mut request.rows);
-            let mut object = json!(request);
-            if !entries.is_empty() {
-                object["entries"] = entries.into();
-            }
-            if !rows.is_empty() {
-                object["rows"] = rows.into();
-            }
-            *request = self.applied(object, client)?;
+            *request = self.applied(json!(request), client)?;
+            (request.entries, request.rows) = (entries, rows);
         }
         remove_neutral_values(request);
         Ok(())

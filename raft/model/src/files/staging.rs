@@ -356,6 +356,9 @@ impl Output {
 
 /// Replaces the placeholders for the task, and `further` ones by their values.
 pub(crate) fn expand(text: &str, task: TaskId, further: &[(&str, &str)]) -> String {
+    if !text.contains('{') {
+        return text.into();
+    }
     let (index, job) = (task.index.to_string(), task.job.to_string());
     let values = [(TASK_PLACEHOLDER, &*index), (JOB_PLACEHOLDER, &*job)];
     let parts = text.split(ESCAPED_BRACE).map(|part| {

@@ -1,6 +1,7 @@
 //! Reads the file of a study with its scripts, sheets and uploads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::path::{Path, PathBuf};
 
 use api_types::jobs::request::JobRequest;
@@ -50,7 +51,7 @@ async fn read_here(
 ) -> Result<(String, StudyRequest), CliError> {
     let parse = |format: FileFormat, text: &str| format.parse_study(text, &session.environment);
     let mut study = job_request::read_job_file(file, &mut std::io::empty(), parse)?;
-    let described = Vec::from_iter(study.steps.iter().map(|step| step.request.clone()));
+    let described = Vec::from_iter(study.steps.iter_mut().map(|step| take(&mut step.request)));
     let script_of = |job: &JobRequest| batch::script_file(job.script.as_deref()?, file);
     let scripts = Vec::from_iter(
         described
@@ -114,7 +115,7 @@ impl Attachments {
         }
         Box::pin(resolve::producers(session.client()?, request, &self.names)).await?;
         // `upload::attach` does not know the names of the steps.
-        let inputs = std::mem::take(&mut request.results_of);
+        let inputs = take(&mut request.results_of);
         request.uploads.clone_from(&self.sent[&key].ids);
         upload::attach(session, request, &[]).await?;
         request.results_of = inputs;
