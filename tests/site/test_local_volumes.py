@@ -226,7 +226,7 @@ def test_tasks_on_fuse_need_destinations_of_their_own(site):
     try:
         site.volume("fuse-out", "--rw", "--trust-times", nodes=["process1"])
         site.wait_volume("fuse-out", nodes=["process1"])
-        assert "a destination of its own" in study("all", "old", code=125)
+        assert "a destination of its own" in study("all", "old", code=2)
         assert site.on("process1", "ls fuse-out") == ""
         study("{row.sample}", "old")
         site.on("process1", "mv fuse-out/top fuse-out/old")
