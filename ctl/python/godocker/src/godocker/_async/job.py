@@ -198,21 +198,21 @@ class AsyncJob:
         state = ",".join(texts("states", states))
         cursor: str | Unset = UNSET
         while True:
-            response = await list_tasks.asyncio_detailed(
-                str(self),
-                client=self._rest,
-                tasks=UNSET if indices is None else indices,
-                state=state or UNSET,
-                last_line=last_line,
-                full=full,
-                limit=PAGE_TASKS_MAX,
-                cursor=cursor,
-                fields=has_fields or UNSET,
-                sort=UNSET if sort is None else sort,
-                allow_missing_results=allow_missing_results or UNSET,
-            )
             with own_fields():
-                page = parsed(response)
+                response = await list_tasks.asyncio_detailed(
+                    str(self),
+                    client=self._rest,
+                    tasks=UNSET if indices is None else indices,
+                    state=state or UNSET,
+                    last_line=last_line,
+                    full=full,
+                    limit=PAGE_TASKS_MAX,
+                    cursor=cursor,
+                    fields=has_fields or UNSET,
+                    sort=UNSET if sort is None else sort,
+                    allow_missing_results=allow_missing_results or UNSET,
+                )
+            page = parsed(response)
             for warning in set(page.warnings or []) - warned:
                 warned.add(warning)
                 logging.getLogger("godocker").warning("job %s: %s", self, warning)
