@@ -60,7 +60,8 @@ array.download("./work/out/numbers.txt", "numbers.txt", indices="0")
 assert list(tree("numbers")) == ["0_liver.txt"]
 for wrong, field in ({"indices": "x"}, "indices"), ({"states": ["nope"]}, "states"):
     selection: dict[str, Any] = dict(wrong)
-    for call in array.tasks, array.task_logs, partial(array.download, "work/out", "none"):
+    download = partial(array.download, "work/out", "none")
+    for call in array.tasks, array.table, array.task_logs, download:
         try:
             list(call(**selection) or ())
         except godocker.ApiError as refusal:

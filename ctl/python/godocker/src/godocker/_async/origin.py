@@ -18,7 +18,7 @@ async def check_currency(
     try:
         provenance = (await http.get(f"/api/v1/jobs/{job}/provenance", params=query)).json()
     except Error as error:
-        if isinstance(error, ApiError) and error.status in (403, 404):
+        if isinstance(error, ApiError) and (error.status in (403, 404) or error.field == "tasks"):
             raise
         doubt = f"the results of job {job} may be outdated: {error}"
         provenance = {"is_outdated": True, "warnings": [doubt]}
