@@ -68,6 +68,12 @@ for wrong, field in ({"indices": "x"}, "indices"), ({"states": ["nope"]}, "state
             assert str(refusal).startswith(f"{field}: `"), refusal
         else:
             raise AssertionError(f"{call} accepts {wrong}")
+try:
+    array.download("work/out", "none", indices="99")
+except godocker.InputError as absent:
+    assert str(absent).startswith(f"indices: job {array} has none"), absent
+else:
+    raise AssertionError("a task that does not exist was downloaded")
 task = cluster.job(array.id, 0)
 task.download("work/out/", "new/one")
 assert tree("new/one") == tree("folders/0_liver")

@@ -12,6 +12,7 @@ use crate::args::files::{AttemptArgs, Get, Save};
 use crate::client::records::RecordStream;
 use crate::error::CliError;
 use crate::output::warn_once;
+use crate::parse::indices::{self, task_indices};
 use crate::resolve;
 use crate::session::Session;
 use crate::upload::results::Target;
@@ -23,6 +24,9 @@ pub(super) async fn save(session: &Session, args: &Save) -> Result<(), CliError>
     if has_results && args.states.is_none() {
         warn_of_state(&resolve::job(client, job).await?, job, args);
     }
+    if let Some(list) = &args.indices {
+        refuse_absent_tasks(&resolve::job(client, job.job.into()).await?, list)?;
+    }
     if !Box::pin(save_file(session, job, args)).await? {
         Box::pin(save_records(session, job, args)).await?;
     }
@@ -31,6 +35,17 @@ pub(super) async fn save(session: &Session, args: &Save) -> Result<(), CliError>
         && args.states.is_none()
     {
         warn_once(&doubt);
+    }
+    Ok(())
+}
+
+/// The head explains what is wrong with a list that cannot be read.
+fn refuse_absent_tasks(job: &Job, list: &str) -> Result<(), CliError> {
+    let is_readable = job.array.is_some() && indices::parse(list).is_some();
+    if is_readable && task_indices(job, list, |_| true).next().is_none() {
+        let message = format!("job {} has none of these tasks", job.id);
+        let hint = "see tasks() for those that it has";
+        return Err(CliError::usage(message).field("indices").hint(hint));
     }
     Ok(())
 }
