@@ -182,9 +182,19 @@ part_rolling_upgrade() {
     start_engine
     for old in $FROM; do
         [ -d "$old" ] || old=$(build_commit "$old")
-        run_module rolling_upgrade FROM_BIN_DIR="$old"
+        if can_mix_with "$old"; then
+            run_module rolling_upgrade FROM_BIN_DIR="$old"
+        fi
         FROM_BIN_DIR=$old tests/releases/run.sh pytest test_upgrade.py
     done
+}
+
+# True unless the programs in $1 are older than the previous release. Those upgrade all at once.
+can_mix_with() {
+    local previous version
+    previous=$(printf '%s\n' tests/releases/*/release.json | cut -d/ -f3 | sort -V | tail -n 1)
+    version=$("$1/goagent" --version | cut -d' ' -f2)
+    printf '%s\n' "$previous" "$version" | sort --version-sort --check=quiet
 }
 
 # Builds the programs of commit $1 and prints their directory. The worktree and the target directory
