@@ -22,11 +22,12 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 impl AttemptRunner {
     /// Tries the destination before the program runs. `None` after a stop request.
     pub(super) async fn prepare_publishing(&self) -> Option<Result<(), TransferError>> {
-        if self.assignment.spec.keep_on().is_none() {
+        let Some(keep_on) = self.assignment.spec.keep_on() else {
             return Some(Ok(()));
-        }
+        };
+        let removed = self.shared.local_copies.removed(&keep_on.volume);
         tokio::select! {
-            _ = timeout(REMOVAL_TIMEOUT, self.shared.local_copies.removed()) => {}
+            _ = timeout(REMOVAL_TIMEOUT, removed) => {}
             () = self.wait_new_stop() => return None,
         }
         let shared = self.shared.clone();
@@ -38,16 +39,17 @@ impl AttemptRunner {
 
     /// Publishes the results of a program that has succeeded. `None` after a stop request.
     pub(super) async fn publish_results(&mut self) -> Option<Result<(), TransferError>> {
-        if self.assignment.spec.keep_on().is_none() {
+        let spec = self.assignment.spec.clone();
+        let Some(keep_on) = spec.keep_on() else {
             return Some(Ok(()));
-        }
+        };
         let storage = self.shared.options.storage.clone();
         let image_digest = self.exit.image_digest.clone();
         let publish = move |transfer: &Transfer| transfer.publish(&storage, &image_digest);
         let published = self.transfer(self.output_time_limit(), publish).await?;
         Some(published.map(|publication| {
             self.exit.results.get_or_insert_default().published = Some(publication);
-            self.exit.local_copy = Some(self.shared.local_copies.add());
+            self.exit.local_copy = Some(self.shared.local_copies.add(&keep_on.volume));
         }))
     }
 
