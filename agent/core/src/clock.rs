@@ -37,9 +37,13 @@ pub fn boottime_micros() -> u64 {
 
 /// Id of the current boot; 0 if the kernel does not provide one.
 pub fn boot_id() -> u128 {
+    static ID: OnceLock<u128> = OnceLock::new();
+    if let Some(id) = ID.get() {
+        return *id;
+    }
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
-    u128::from_str_radix(&digits, 16).unwrap_or(0)
+    u128::from_str_radix(&digits, 16).map_or(0, |id| *ID.get_or_init(|| id))
 }
 
 /// Reads the clocks of this node, beside the time of a head on another machine.

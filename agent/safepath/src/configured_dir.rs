@@ -7,8 +7,9 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use crate::error::PathError;
-use crate::ids::{Credentials, as_user};
+use crate::ids::Credentials;
 use crate::resolve::{open_root, open_root_for};
+use crate::threads::as_user;
 
 /// The mode of a new directory until it has its owner: the sticky bit, and no permissions.
 const UNFINISHED: u32 = 0o1000;

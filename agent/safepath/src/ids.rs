@@ -1,7 +1,7 @@
-//! Runs code with a user's file system credentials, on a dedicated thread.
+//! Gives a thread the file system credentials of a user.
 //!
 //! Linux checks file access against the credentials of the thread, not of the process. The thread
-//! is new and ends afterwards, so the credentials cannot leak into other work of the daemon. It
+//! never changes them again, so they cannot leak into other work of the daemon. It
 //! also drops all capabilities: `CAP_DAC_OVERRIDE` would bypass permissions, and `CAP_SYS_RESOURCE`
 //! disk quotas.
 //!
@@ -10,8 +10,6 @@
 
 use std::cell::OnceCell;
 use std::io;
-use std::panic::resume_unwind;
-use std::thread;
 
 use nix::sched::{CloneFlags, unshare};
 use rustix::process::{getegid, geteuid, getgroups, umask};
@@ -27,7 +25,7 @@ pub(crate) const UMASK: u32 = 0o022;
 const NO_ID: u32 = u32::MAX;
 
 thread_local! {
-    /// The user of this thread, so that nested calls of [`as_user`] need no further threads.
+    /// The user of this thread, if it has one.
     static CURRENT: OnceCell<Credentials> = const { OnceCell::new() };
 }
 
@@ -77,39 +75,26 @@ impl Credentials {
     }
 }
 
-/// Runs `work` with the file permissions of the user, and no others.
-///
-/// Blocks until it returns. Files opened inside may be used outside, because permissions are
-/// checked when a file is opened. A daemon that does not run as root can only act as its own user.
-///
-/// # Errors
-/// [`PathError::Identity`] if the thread cannot switch to the user; `work` was not called then.
-///
-/// # Panics
-/// If `work` panics.
-pub fn as_user<T: Send>(
-    ids: &Credentials,
-    work: impl FnOnce() -> T + Send,
-) -> Result<T, PathError> {
-    if CURRENT.with(|current| current.get() == Some(ids)) {
-        return Ok(work());
+/// Makes a new thread one of `user`. It has inherited the credentials of `parent`.
+pub(crate) fn assume(
+    user: Option<&Credentials>,
+    parent: Option<&Credentials>,
+) -> Result<(), PathError> {
+    let Some(ids) = user else {
+        return Ok(());
+    };
+    if parent != user {
+        // The service has a stricter umask. Only a seccomp filter can forbid this.
+        if unshare(CloneFlags::CLONE_FS).is_ok() {
+            umask(UMASK.into());
+        }
+        set_fs_credentials(ids)?;
+        check(ids)?;
     }
-    thread::scope(|scope| {
-        let builder = thread::Builder::new().name("as-user".into());
-        let started = builder.spawn_scoped(scope, || {
-            // The service has a stricter umask. Only a seccomp filter can forbid this.
-            if unshare(CloneFlags::CLONE_FS).is_ok() {
-                umask(UMASK.into());
-            }
-            set_fs_credentials(ids)?;
-            check(ids)?;
-            set_current_user(ids);
-            Ok(work())
-        });
-        let started =
-            started.map_err(|error| switch_error(ids, "cannot start a thread", Some(error)))?;
-        started.join().unwrap_or_else(|panic| resume_unwind(panic))
-    })
+    CURRENT.with(|current| {
+        current.get_or_init(|| ids.clone());
+    });
+    Ok(())
 }
 
 /// The user whose credentials this thread has. A thread that it starts inherits them.
@@ -117,11 +102,8 @@ pub(crate) fn current_user() -> Option<Credentials> {
     CURRENT.with(|current| current.get().cloned())
 }
 
-/// Records the credentials that this thread has.
-pub(crate) fn set_current_user(ids: &Credentials) {
-    CURRENT.with(|current| {
-        current.get_or_init(|| ids.clone());
-    });
+pub(crate) fn is_current_user(ids: &Credentials) -> bool {
+    CURRENT.with(|current| current.get() == Some(ids))
 }
 
 fn is_own_user(ids: &Credentials) -> bool {
@@ -171,7 +153,11 @@ fn check(ids: &Credentials) -> Result<(), PathError> {
     Ok(())
 }
 
-fn switch_error(ids: &Credentials, reason: &'static str, source: Option<io::Error>) -> PathError {
+pub(crate) fn switch_error(
+    ids: &Credentials,
+    reason: &'static str,
+    source: Option<io::Error>,
+) -> PathError {
     PathError::Identity {
         uid: ids.uid,
         reason,

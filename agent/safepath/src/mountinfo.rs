@@ -7,9 +7,17 @@ use std::fs::File;
 use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::error::PathError;
 use crate::limits::MOUNTINFO_BYTES_MAX;
+
+const PATH: &str = "/proc/thread-self/mountinfo";
+/// The kernel reports each mount and unmount, but not that a folder above one was renamed.
+const READING_AGE_MAX: Duration = Duration::from_millis(200);
 
 /// A mounted file system.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -28,6 +36,16 @@ pub struct FileSystem {
     pub is_of_user: bool,
     /// True for a directory of autofs whose entries are mounted at their first use.
     pub is_indirect_map: bool,
+}
+
+/// The mounted file systems, which are read again only after a change.
+#[derive(Default)]
+pub struct MountTable(Option<Reading>);
+
+struct Reading {
+    changes: File,
+    at: Instant,
+    mounted: Arc<[FileSystem]>,
 }
 
 impl FileSystem {
@@ -80,6 +98,43 @@ impl FileSystem {
     }
 }
 
+impl MountTable {
+    /// Like [`FileSystem::mounted`].
+    ///
+    /// # Errors
+    /// If `/proc` cannot be read.
+    pub fn current(&mut self) -> Result<Arc<[FileSystem]>, PathError> {
+        if let Some(known) = self.0.as_ref().filter(|known| known.is_current()) {
+            return Ok(known.mounted.clone());
+        }
+        self.0 = None;
+        // Opened first, so that it reports each change after the reading.
+        let changes = File::open(PATH).map_err(unreadable)?;
+        let known = Reading {
+            changes,
+            at: Instant::now(),
+            mounted: FileSystem::mounted()?.into(),
+        };
+        Ok(self.0.insert(known).mounted.clone())
+    }
+}
+
+impl Reading {
+    fn is_current(&self) -> bool {
+        let mut changes = [PollFd::new(&self.changes, PollFlags::PRI)];
+        self.at.elapsed() < READING_AGE_MAX
+            && poll(&mut changes, Some(&Timespec::default())) == Ok(0)
+    }
+}
+
+fn unreadable(source: std::io::Error) -> PathError {
+    PathError::System {
+        what: "read",
+        path: PATH.into(),
+        source,
+    }
+}
+
 fn to_path(field: &[u8]) -> PathBuf {
     std::ffi::OsString::from_vec(unescape(field)).into()
 }
@@ -90,21 +145,15 @@ pub(crate) fn mount_points() -> Result<Vec<Vec<u8>>, PathError> {
 }
 
 fn read_lines<T>(parse: fn(&[u8]) -> Option<T>) -> Result<Vec<T>, PathError> {
-    let path = "/proc/thread-self/mountinfo".to_owned();
     let mut text = Vec::new();
-    let read =
-        File::open(&path).and_then(|file| file.take(MOUNTINFO_BYTES_MAX).read_to_end(&mut text));
-    match read {
-        Ok(_) => Ok(text
-            .split(|byte| *byte == b'\n')
-            .filter_map(parse)
-            .collect()),
-        Err(source) => Err(PathError::System {
-            what: "read",
-            path,
-            source,
-        }),
-    }
+    let mut file = File::open(PATH)
+        .map_err(unreadable)?
+        .take(MOUNTINFO_BYTES_MAX);
+    file.read_to_end(&mut text).map_err(unreadable)?;
+    Ok(text
+        .split(|byte| *byte == b'\n')
+        .filter_map(parse)
+        .collect())
 }
 
 fn parse_line(line: &[u8]) -> Option<Vec<u8>> {

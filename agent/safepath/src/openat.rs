@@ -74,6 +74,9 @@ pub(crate) fn locate_error(
     errno: Errno,
     mount_crossing: MountCrossing,
 ) -> PathError {
+    if errno == Errno::NOENT && path.components().count() == 1 {
+        return map_errno("open", path.lookup(), errno, mount_crossing);
+    }
     let mut parent: &[u8] = b".";
     for prefix in path.prefixes() {
         let fd = open_beneath(dir, prefix.lookup(), O_PATH_FLAGS, mount_crossing);

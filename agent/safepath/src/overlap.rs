@@ -1,9 +1,7 @@
 //! Overlaps the waits of many small writes. A disk or a server commits concurrent syncs together.
 
-use std::panic::resume_unwind;
-use std::thread;
-
-use crate::ids::{current_user, set_current_user};
+use crate::ids::current_user;
+use crate::threads::run_together;
 
 /// The files that a caller collects for one call of [`overlap`]. Each may hold a descriptor.
 pub const BATCH_FILES_MAX: usize = 128;
@@ -19,27 +17,16 @@ pub fn overlap<T: Sync, R: Send>(items: &[T], work: impl Fn(usize, &T) -> R + Sy
     if items.len() <= 1 {
         return run(0, items);
     }
-    let user = current_user();
-    thread::scope(|scope| {
-        let mut threads = Vec::new();
-        for (number, part) in items.chunks(items.len().div_ceil(THREADS_MAX)).enumerate() {
-            let user = &user;
-            let run = &run;
-            let started = thread::Builder::new().spawn_scoped(scope, move || {
-                if let Some(user) = user {
-                    set_current_user(user);
-                }
-                run(number, part)
-            });
-            threads.push((number, part, started));
-        }
-        let mut results = Vec::new();
-        for (number, part, started) in threads {
-            results.extend(match started {
-                Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-                Err(_) => run(number, part),
-            });
-        }
-        results
-    })
+    let parts = items.chunks(items.len().div_ceil(THREADS_MAX)).enumerate();
+    let run = &run;
+    let works = parts
+        .clone()
+        .map(|(number, part)| move || run(number, part));
+    let ended = run_together(current_user().as_ref(), works);
+    let mut results = Vec::new();
+    for ((number, part), ended) in parts.zip(ended) {
+        let own = ended.and_then(Result::ok);
+        results.extend(own.unwrap_or_else(|| run(number, part)));
+    }
+    results
 }

@@ -8,17 +8,18 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, fstat, open, openat, readlinkat};
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, fstat, open, openat, openat2, readlinkat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use crate::error::PathError;
-use crate::ids::{Credentials, as_user};
+use crate::ids::Credentials;
 use crate::name::{RelativePath, truncated};
 use crate::nfs_groups;
 use crate::openat::{
     MountCrossing, O_PATH_DIRECTORY_FLAGS, map_errno, open_beneath, open_with_error,
 };
+use crate::threads::as_user;
 
 /// Symbolic links in the path of a configured directory, as the kernel allows.
 const LINKS_MAX: usize = 40;
@@ -113,6 +114,11 @@ pub(crate) fn open_root(root: &Path) -> Result<OwnedFd, PathError> {
         return Err(invalid("the path must be absolute"));
     }
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    // Most paths have no link. The walk below also finds the cause of any other error.
+    let whole = flags | OFlags::DIRECTORY;
+    if let Ok(dir) = openat2(CWD, root, whole, Mode::empty(), ResolveFlags::NO_SYMLINKS) {
+        return Ok(dir);
+    }
     let mut dir = open("/", flags, Mode::empty()).map_err(failed)?;
     // The components that are left, the next one last. `/` restarts at the top.
     let mut names: Vec<OsString> = root.iter().rev().map(Into::into).collect();

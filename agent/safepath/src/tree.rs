@@ -21,18 +21,21 @@ mod write;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::OnceLock;
 
+use rustix::fs::fstatfs;
 use rustix::io::Errno;
 use rustix::mount::{OpenTreeFlags, open_tree};
 
 use crate::error::PathError;
-use crate::ids::{Credentials, as_user};
+use crate::ids::Credentials;
 use crate::name::RelativePath;
 use crate::nfs_groups;
 use crate::openat::{
     MountCrossing, O_PATH_DIRECTORY_FLAGS, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error,
 };
 use crate::resolve::open_root;
+use crate::threads::as_user;
 
 pub use archive::{ArchiveSummary, Format, SKIPPED_FILES_NAME};
 pub use copy::{CopyOptions, MemberHeader, Metadata, Survey, Unwritable};
@@ -46,6 +49,9 @@ pub use usage::{Usage, file_usage};
 /// Paths below a root directory must not cross file systems.
 const MOUNT_CROSSING: MountCrossing = MountCrossing::OneMount;
 
+/// ext2 to ext4, XFS, btrfs, ZFS and tmpfs.
+const DISK_FILE_SYSTEMS: [u32; 5] = [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, 0x0102_1994];
+
 /// A root directory that a user controls.
 ///
 /// Paths are relative to it and validated as in [`resolve`](crate::resolve()); the empty path is
@@ -56,6 +62,8 @@ pub struct Root {
     ids: Credentials,
     /// For listing and reading. Volumes may have other file systems below them.
     crossing: MountCrossing,
+    /// See [`Root::is_on_disk`].
+    is_on_disk: OnceLock<bool>,
 }
 
 impl Root {
@@ -97,6 +105,7 @@ impl Root {
             dir,
             ids,
             crossing: MOUNT_CROSSING,
+            is_on_disk: OnceLock::new(),
         }
     }
 
@@ -107,6 +116,16 @@ impl Root {
 
     fn fd(&self) -> BorrowedFd<'_> {
         self.dir.as_fd()
+    }
+
+    /// True if no other host can change it unnoticed.
+    fn is_on_disk(&self) -> bool {
+        *self.is_on_disk.get_or_init(|| {
+            let kind = fstatfs(&self.dir)
+                .ok()
+                .and_then(|it| it.f_type.try_into().ok());
+            kind.is_some_and(|kind| DISK_FILE_SYSTEMS.contains(&kind))
+        })
     }
 
     /// Opens the directory to read its entries, with the permissions of the calling thread.

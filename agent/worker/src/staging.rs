@@ -32,7 +32,7 @@ use model::files::staging::rows::TaskRow;
 use model::jobs::assignment::Assignment;
 use nix::errno::Errno;
 use runtime::attempt_meta::AttemptMeta;
-use safepath::{CopyOptions, Credentials, PathError, Root};
+use safepath::{CopyOptions, Credentials, PathError, Root, on_own_thread};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use transport::message::SecretFile;
@@ -95,7 +95,7 @@ pub(crate) struct InputStorage<'a> {
     pub(crate) can_mount: bool,
 }
 
-/// Runs `work` on a new thread for at most `limit`. Returns `None` if `stopped` completes first.
+/// Runs `work` on a thread of its own for at most `limit`. Returns `None` if `stopped` completes first.
 pub(crate) async fn run<T: Send + 'static>(
     (assignment, attempt_dir, ids): (Arc<Assignment>, AttemptDir, Credentials),
     watcher: Option<Arc<Watcher>>,
@@ -113,9 +113,8 @@ pub(crate) async fn run<T: Send + 'static>(
         runtime: tokio::runtime::Handle::current(),
         abort,
     };
-    let thread = std::thread::Builder::new().name("staging".into());
     // Sending fails if nobody waits any more.
-    if let Err(error) = thread.spawn(move || drop(result_tx.send(work(&transfer)))) {
+    if let Err(error) = on_own_thread(move || drop(result_tx.send(work(&transfer)))) {
         return Some(Err(node_fault(format!("cannot start a thread: {error}"))));
     }
     let timed_out = tokio::select! {

@@ -14,13 +14,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 pub use packer::{Format, LEFT_OUT_NAME as SKIPPED_FILES_NAME};
-use rustix::process::setpriority_process;
 
 use super::Root;
 use crate::error::PathError;
 use crate::limits::ARCHIVE_NICENESS;
 use crate::name::RelativePath;
 use crate::skipped::SkippedEntries;
+use crate::threads::lower_priority;
 use checked_writer::{CheckedWriter, State};
 use writer::ArchiveWriter;
 
@@ -53,8 +53,7 @@ impl Root {
     ) -> Result<ArchiveSummary, PathError> {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         self.as_user(|| {
-            // Affects only this thread, which ends with the archive.
-            let _ = setpriority_process(None, ARCHIVE_NICENESS);
+            lower_priority(ARCHIVE_NICENESS);
             let state = State::default();
             let writer = CheckedWriter::new(&mut writer, &state);
             let mut archive = ArchiveWriter::new(format, writer, path, limit);

@@ -110,11 +110,9 @@ impl Root {
     /// # Errors
     /// [`PathError::UnsuitableDirectory`] if the path is not absolute; [`PathError::System`].
     pub fn open_configured(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
-        let dir = open_root_for(dir, &ids)?;
         Ok(Root {
-            dir,
-            ids,
             crossing: MOUNT_CROSSING,
+            ..Root::of(open_root_for(dir, &ids)?, ids)
         })
     }
 
@@ -281,6 +279,9 @@ fn create_directories(
     path: RelativePath<'_>,
     options: &mut CopyOptions<'_>,
 ) -> Result<OwnedFd, PathError> {
+    if let Ok(dir) = open_beneath(root, path.lookup(), O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING) {
+        return Ok(dir);
+    }
     let mut dir = open_with_error(
         root,
         RelativePath::TOP,

@@ -1,12 +1,18 @@
-//! Running code with a user's credentials: permissions of the thread, and that they end with it.
+//! Running code with a user's credentials: permissions of the thread, and that they stay with it.
 
 use std::fs;
+use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
+use std::sync::Barrier;
+use std::sync::mpsc::channel;
 use std::thread;
 
+use rustix::process::getpriority_process;
 use rustix::thread::{Gid, Uid, set_thread_res_gid, set_thread_res_uid};
-use safepath::{BindMounts, Credentials, MountOptions, PathError, as_user, resolve};
+use safepath::{
+    BindMounts, Credentials, Format, MountOptions, PathError, as_user, on_own_thread, resolve,
+};
 
 use crate::fixture::{GROUP, OTHER, USER, directory, file, mode, user, with_fixture};
 
@@ -33,6 +39,57 @@ fn only_the_thread_has_the_users_credentials() {
         assert_eq!(capabilities, "0000000000000000");
         let after = (status("Uid:"), status("Groups:"), status("CapEff:"));
         assert_eq!(after, before);
+    });
+}
+
+#[test]
+fn thread_is_reused_only_for_the_same_ids_and_groups() {
+    with_fixture(|_| {
+        let seen = || (thread::current().id(), status("Uid:"), status("Groups:"));
+        let first = as_user(&user(), seen).unwrap();
+        let alone = Credentials::new(USER, USER, vec![]).unwrap();
+        assert_eq!(as_user(&alone, seen).unwrap().2, "", "it has a group");
+        let other = Credentials::new(OTHER, OTHER, vec![]).unwrap();
+        assert_eq!(as_user(&other, seen).unwrap().1, format!("0 0 0 {OTHER}"));
+        assert_eq!(as_user(&user(), seen).unwrap(), first);
+
+        let nested = as_user(&user(), || as_user(&other, || ())).unwrap();
+        assert!(matches!(nested, Err(PathError::Identity { .. })));
+        // What a thread of the user has started never works for the daemon.
+        let uid_of_own_thread = || {
+            let (sender, receiver) = channel();
+            on_own_thread(move || sender.send(status("Uid:")).unwrap()).unwrap();
+            receiver.recv().unwrap()
+        };
+        assert_eq!(as_user(&user(), uid_of_own_thread).unwrap(), first.1);
+        assert_eq!(uid_of_own_thread(), "0 0 0 0");
+    });
+}
+
+#[test]
+fn work_does_not_wait_for_threads_that_hang() {
+    const HANGING: usize = 600;
+    with_fixture(|_| {
+        let all_have_begun = Barrier::new(HANGING);
+        thread::scope(|scope| {
+            let wait = || as_user(&user(), || all_have_begun.wait().is_leader()).unwrap();
+            let callers = Vec::from_iter((0..HANGING).map(|_| scope.spawn(wait)));
+            let ended = callers.into_iter().map(|caller| caller.join().unwrap());
+            assert_eq!(ended.filter(|is_leader| *is_leader).count(), 1);
+        });
+    });
+}
+
+#[test]
+fn archive_does_not_slow_later_work_down() {
+    with_fixture(|fixture| {
+        let niceness = || as_user(&user(), || getpriority_process(None).unwrap()).unwrap();
+        let before = niceness();
+        let archive = fixture
+            .tree()
+            .archive(Path::new(""), Format::Zip, io::sink(), 1 << 20);
+        archive.unwrap();
+        assert_eq!(niceness(), before);
     });
 }
 

@@ -357,3 +357,19 @@ fn mapped_root_has_only_the_users_permissions() {
         }
     });
 }
+
+#[test]
+fn table_has_each_mount_and_unmount_at_once() {
+    with_fixture(|fixture| {
+        let mut table = safepath::MountTable::default();
+        let mut is_mounted = || {
+            let all = table.current().unwrap();
+            all.iter().any(|system| system.point == fixture.home)
+        };
+        for _ in 0..10 {
+            assert!(!is_mounted());
+            let _mounted = crate::fixture::TmpfsMount::new(&fixture.home, "size=1m");
+            assert!(is_mounted());
+        }
+    });
+}

@@ -37,7 +37,7 @@ pub(super) fn look(order: &VolumeOrder, seen: &MountPoints) -> Result<Directory,
         found => found.map(Some),
     };
     let path = fixed.canonicalize().unwrap_or(fixed.into());
-    let mounted = FileSystem::mounted().map_err(|error| Absence::Hidden(error.to_string()))?;
+    let mounted = mounts::table().map_err(|error| Absence::Hidden(error.to_string()))?;
     let own = containing(&mounted, &path).cloned().unwrap_or_default();
     // With variables in the path, what is missing below it concerns only some users.
     mounts::check(&path, !volume.host_path.contains('$'), &mounted, seen)
@@ -99,7 +99,7 @@ pub(super) fn look(order: &VolumeOrder, seen: &MountPoints) -> Result<Directory,
 pub(super) fn is_on_own_disk(dir: &Path) -> bool {
     let path = dir.join(".").metadata().and_then(|_| dir.canonicalize());
     path.ok()
-        .zip(FileSystem::mounted().ok())
+        .zip(mounts::table().ok())
         .is_some_and(|(path, mounted)| {
             containing(&mounted, &path).is_some_and(|own| LOCAL.contains(&&*own.kind))
         })

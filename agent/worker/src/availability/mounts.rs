@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use model::files::volume_view::MountPoints;
-use safepath::FileSystem;
+use safepath::{FileSystem, MountTable, PathError};
 
 /// File systems that only their own machine has, unless it exports them.
 pub(super) const LOCAL: [&str; 9] = [
@@ -34,11 +35,20 @@ const TRANSIENT: [&str; 10] = [
     "ecryptfs",
 ];
 
+/// The mounted file systems. Each stage of each task asks for them.
+pub(super) fn table() -> Result<Arc<[FileSystem]>, PathError> {
+    static TABLE: LazyLock<Mutex<MountTable>> = LazyLock::new(Mutex::default);
+    TABLE
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .current()
+}
+
 /// The mount points of a directory: its own, those below it, and with `follows_links` those to
 /// which its entries are links.
 pub(super) fn of(dir: &str, follows_links: bool) -> Option<MountPoints> {
     let path = Path::new(dir).canonicalize().ok()?;
-    let mounted = FileSystem::mounted().ok()?;
+    let mounted = table().ok()?;
     let own = containing(&mounted, &path)?;
     let below = mounted
         .iter()
@@ -76,7 +86,7 @@ pub(super) fn check_dir(dir: &Path, seen: &MountPoints) -> Result<(), String> {
                 .join(dir.strip_prefix(above).ok()?),
         )
     });
-    let mounted = FileSystem::mounted().map_err(|error| error.to_string())?;
+    let mounted = table().map_err(|error| error.to_string())?;
     check(path.as_deref().unwrap_or(dir), true, &mounted, seen)
 }
 

@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Read};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::SystemTime;
 
 use rustix::fs::{
@@ -19,8 +20,8 @@ use crate::error::PathError;
 use crate::kind::Kind;
 use crate::name::RelativePath;
 use crate::openat::{
-    O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, locate_error, open_beneath,
-    open_with_error,
+    MountCrossing, O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, locate_error,
+    open_beneath, open_with_error,
 };
 use crate::tree::PendingSyncs;
 use crate::walk::WalkEntry;
@@ -44,7 +45,13 @@ impl Root {
     pub fn subtree(&self, path: &Path) -> Result<Root, PathError> {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         let flags = O_PATH_DIRECTORY_FLAGS;
-        let dir = self.as_user(|| {
+        let (dir, is_on_disk) = self.as_user(|| {
+            if self.is_on_disk() {
+                match open_with_error(self.fd(), path, flags, MountCrossing::OneMount) {
+                    Err(PathError::OtherFileSystem(_)) => {}
+                    opened => return Ok((opened?, OnceLock::from(true))),
+                }
+            }
             let mut dir = open_with_error(self.fd(), RelativePath::TOP, flags, MOUNT_CROSSING)?;
             for name in path.components() {
                 // Opening a directory makes NFS forget the names that another host has changed.
@@ -52,12 +59,12 @@ impl Root {
                 dir = open_beneath(dir.as_fd(), name, flags, MOUNT_CROSSING)
                     .map_err(|errno| locate_error(self.fd(), path, errno, MOUNT_CROSSING))?;
             }
-            Ok(dir)
+            Ok((dir, OnceLock::new()))
         })?;
         Ok(Root {
-            dir,
-            ids: self.ids.clone(),
             crossing: MOUNT_CROSSING,
+            is_on_disk,
+            ..Root::of(dir, self.ids.clone())
         })
     }
 
