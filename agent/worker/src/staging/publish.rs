@@ -19,7 +19,7 @@ use model::files::kept::WHOLE_DIRECTORY;
 use model::files::published::{KeepOn, Publication, PublishedKind, task_folder};
 use model::{FencingToken, row};
 use safepath::limits::SCAN_MAX;
-use safepath::{CopyOptions, Entry, PathError, Root, as_user};
+use safepath::{CopyOptions, Entry, PathError, PendingSyncs, Root, as_user};
 use serde::{Deserialize, Serialize};
 
 use self::fetched::{Fetched, large_files};
@@ -30,6 +30,8 @@ use crate::files::published::{EXTENSION, LIST_PATH, PublishedFiles, path_of, rea
 use crate::files::write_durably;
 use crate::uploads::UploadCache;
 
+/// Has the list, the receipt and the name of the writer.
+const OWN_FOLDER: &str = ".goctl-results";
 /// Names the attempt that has written a folder.
 const WRITER_PATH: &str = ".goctl-results/_kept.attempt";
 const WRITER_BYTES_MAX: u32 = 256;
@@ -95,9 +97,11 @@ impl Transfer {
         }
         self.save_record(storage, &record).map_err(describe)?;
         self.with_folders(storage, "", |folders, own| {
-            let now = folders.probe()?;
-            folders.remove_abandoned(now);
-            publishing::prepare(folders, own)
+            as_user(&self.ids, || {
+                let now = folders.probe()?;
+                folders.remove_abandoned(now);
+                publishing::prepare(folders, own)
+            })?
         })
     }
 
@@ -115,13 +119,16 @@ impl Transfer {
             .record_given(&self.attempt_dir, &self.ids, &[])
             .map_err(describe)?;
         let work = self.work()?;
-        let mut record = self.load_record(storage).map_err(describe)?;
-        for path in paths {
-            // What cannot be listed only stays longer.
-            record
-                .fetched
-                .extend(large_files(&work, path.as_ref()).unwrap_or_default());
+        // What cannot be listed only stays longer.
+        let large = |path: &String| large_files(&work, path.as_ref()).unwrap_or_default();
+        let fetched = Vec::from_iter(paths.iter().flat_map(large));
+        if fetched.is_empty() {
+            return Ok(());
         }
+        let record = Record {
+            fetched,
+            ..self.load_record(storage).map_err(describe)?
+        };
         self.save_record(storage, &record).map_err(describe)
     }
 
@@ -301,6 +308,9 @@ impl TaskFolders<'_> {
         path: &Path,
         options: &mut CopyOptions<'_>,
     ) -> Result<Publication, PathError> {
+        // Nobody reads the folder yet, so all syncs can wait for its end.
+        options.is_durable = false;
+        let mut syncs = PendingSyncs::default();
         // A folder gets its group and its ACL where it is created, and the parent of this one has
         // those that the study had at its first job.
         let own = self.name(self.transfer.assignment.fencing_token);
@@ -308,7 +318,7 @@ impl TaskFolders<'_> {
         self.root.create_directories(&new, options)?;
         self.root.rename_directory(&new, path, options)?;
         let target = self.root.subtree(path)?;
-        let tree = source.copy(&self.keep_on.paths, &target, options)?;
+        let tree = source.copy(&self.keep_on.paths, &target, options, &mut syncs)?;
         let assignment = &self.transfer.assignment;
         let list = model::format::encode(&tree.entries);
         let receipt = receipt::write(assignment, &self.record, self.image_digest, &tree.entries);
@@ -319,8 +329,11 @@ impl TaskFolders<'_> {
             (receipt::PATH, receipt.as_bytes()),
             (WRITER_PATH, own.as_bytes()),
         ] {
-            target.create_file(name.as_ref(), content, attributes, options)?;
+            target.create_unsynced_file(name.as_ref(), content, attributes, options, &mut syncs)?;
         }
+        syncs.add_directory(&target, OWN_FOLDER.as_ref())?;
+        syncs.add_directory(&target, "".as_ref())?;
+        syncs.finish()?;
         Ok(Publication {
             label: self.record.label.clone(),
             list: blobs::blob_of(&list),

@@ -53,7 +53,7 @@ struct Copier<'a, 'o> {
     tree: Tree,
     list_bytes: usize,
     links: Links<'a>,
-    syncs: PendingSyncs,
+    syncs: &'a mut PendingSyncs,
 }
 
 /// Something in the job directory, and the path that it gets in the list.
@@ -78,26 +78,21 @@ impl Source {
         })
     }
 
-    /// Copies these paths of the working directory durably into an empty folder.
+    /// Copies these paths of the working directory into an empty folder. `syncs` gets all that is
+    /// below that.
     pub(super) fn copy(
         &self,
         paths: &[String],
         target: &Root,
         options: &mut CopyOptions<'_>,
+        syncs: &mut PendingSyncs,
     ) -> Result<Tree, PathError> {
         let work = Path::new("work");
         let mut copier = Copier {
             source: self,
             tops: paths.iter().map(|path| work.join(path)).collect(),
             target,
-            options: &mut CopyOptions {
-                // Nobody reads the folder yet, so the syncs can follow in batches.
-                is_durable: false,
-                makes_holes: options.makes_holes,
-                opens_to_group: false,
-                temporary_name: options.temporary_name,
-                reserve: &mut *options.reserve,
-            },
+            options,
             tree: Tree {
                 entries: Vec::new(),
                 amount: Amount::default(),
@@ -105,7 +100,7 @@ impl Source {
             },
             list_bytes: 0,
             links: Links::new(&self.job, &self.names_of_work),
-            syncs: PendingSyncs::default(),
+            syncs,
         };
         let top = Found {
             from: work,
@@ -114,8 +109,6 @@ impl Source {
         };
         copier.add(top, PublishedKind::Directory)?;
         copier.copy_children(top)?;
-        copier.syncs.add_directory(target, "".as_ref())?;
-        copier.syncs.finish()?;
         Ok(copier.tree)
     }
 
@@ -259,13 +252,8 @@ impl Copier<'_, '_> {
         let opened = source.job.open_file(found.from)?;
         let attributes = (found.entry.mode, opened.modified);
         let mut file = while_hashing(&opened, |content| {
-            self.target.create_unsynced_file(
-                place,
-                content,
-                attributes,
-                self.options,
-                &mut self.syncs,
-            )
+            self.target
+                .create_unsynced_file(place, content, attributes, self.options, self.syncs)
         })?;
         let metadata = opened.file.metadata().map_err(PathError::Reader)?;
         file.origin = source.given.origin(found.from, &opened.file, &metadata);
