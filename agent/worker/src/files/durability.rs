@@ -26,16 +26,16 @@ impl AttemptDirs {
         self.disk.failures.load(Ordering::SeqCst)
     }
 
-    /// Makes a job directory durable. Prefetched tasks are many, and share their syncs. Such a sync
+    /// Makes a job directory durable. The short tasks of arrays share their syncs. Such a sync
     /// does not tell whose data it has lost, so it counts only if none has failed since `failures`.
     pub(crate) async fn sync(
         &self,
         dir: &Path,
         meta: AttemptMeta,
-        is_prefetched: bool,
+        is_one_of_many: bool,
         failures: u64,
     ) -> io::Result<()> {
-        if !is_prefetched || !self.layers.is_local(dir) {
+        if !is_one_of_many || !self.layers.is_local(dir) {
             let (storage, dir) = (self.clone(), dir.to_owned());
             if spawn_blocking(move || storage.sync_alone(&dir, &meta)).await?? {
                 return Ok(());

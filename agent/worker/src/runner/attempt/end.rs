@@ -12,6 +12,7 @@ use model::Timestamp;
 use model::files::results::Results;
 use model::jobs::assignment::{AttemptEvent, ExitReport, StopCause};
 use model::jobs::attempt::Outcome;
+use model::jobs::prefetch::SHORT_TASK;
 use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
 
@@ -34,6 +35,8 @@ const RECORDED_LOG_BYTES_MAX: u64 = 4 << 10;
 #[derive(Default)]
 pub(super) struct ExitDetails {
     pub(super) at: Option<Timestamp>,
+    /// True if the program has run for at most [`SHORT_TASK`].
+    pub(super) is_short: bool,
     pub(super) outputs_copied: Option<bool>,
     pub(super) results: Option<Box<Results>>,
     /// For the receipt of published results.
@@ -50,6 +53,8 @@ impl AttemptRunner {
         // Taken first, because the steps below may take long.
         let at = result.exited_at.unwrap_or_else(clock::now);
         self.exit.at = Some(at);
+        let started = result.started.as_ref();
+        self.exit.is_short = started.is_some_and(|started| at <= started.at.plus(SHORT_TASK));
         if self.is_done_with_slot(&result) && self.shared.runtime.hand_over(&self.attempt_dir).await
         {
             self.pass_on_resources(true);

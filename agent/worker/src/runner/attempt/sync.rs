@@ -100,13 +100,14 @@ impl AttemptRunner {
     async fn sync_directory(&self) -> io::Result<()> {
         let options = &self.shared.options;
         let meta = AttemptMeta::of(&self.assignment, options.default_ids);
-        let is_prefetched = self.assignment.chain().is_some();
+        let is_short_task = self.assignment.array.is_some() && self.exit.is_short;
+        let is_one_of_many = is_short_task || self.assignment.chain().is_some();
         options
             .storage
             .sync(
                 &self.attempt_dir.dir,
                 meta,
-                is_prefetched,
+                is_one_of_many,
                 self.sync_failures,
             )
             .await
