@@ -79,6 +79,23 @@ def test_tasks_that_have_succeeded_keep_their_files(site, tasks, source):
     assert_complete(site, job, tasks)
 
 
+def test_volume_has_the_folders_of_just_the_tasks_that_have_succeeded(site):
+    def published():
+        return {folder.name for folder in site.data.glob(f"kept/{job}/*")}
+
+    keep = ["--upload=inputs", "--keep=out", "--keep-on=data/kept"]
+    job = site.goctl("alice", "submit", "-q", *SIZE, *keep, "--array=1-300", "--wrap", TASK)
+    wait_until(lambda: len(published()) > 100, "short tasks publish", 60)
+    cut_power_and_boot(site)
+    wait_until(lambda: site.job(job).get("finished_at"), "the job has ended", 120)
+    tasks = site.api("alice", "GET", f"/jobs/{job}/tasks?limit=300&state=succeeded")["items"]
+    succeeded = {str(task["task"]) for task in tasks}
+    assert len(succeeded) > 200
+    wait_until(lambda: published() == succeeded, "the other folders are taken back")
+    files = [path for path in site.data.glob(f"kept/{job}/*/out/**/*") if path.is_file()]
+    assert [file.read_text() == INPUT for file in files] == [True] * 2 * len(succeeded)
+
+
 def test_tasks_without_a_directory_keep_their_logs(site):
     script = 'echo "<$GO_TASK_ID>"'
     job = site.goctl("alice", "submit", "-q", *SIZE, "--array=1-300", "--wrap", script)

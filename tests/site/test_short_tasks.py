@@ -188,6 +188,39 @@ def test_each_short_task_gets_its_own_input_and_result(site):
         assert "prefetching" not in site.job(job)["reuse_prevented"]
 
 
+def test_short_tasks_deliver_their_own_outputs_while_no_head_answers(site):
+    def delivered(job):
+        return len(list(site.data.glob(f"kept/{job}/*/a")))
+
+    def delivers_without_head():
+        goal = delivered(first) + 50
+        wait_until(lambda: delivered(first) >= goal, "tasks deliver", 60)
+        site.nodes["head1"].send_signal(signal.SIGSTOP)
+        try:
+            # More than the two that have resources.
+            goal = delivered(first) + 6
+            return wait_until(lambda: delivered(first) >= goal, timeout=1)
+        except AssertionError:
+            return False
+        finally:
+            site.nodes["head1"].send_signal(signal.SIGCONT)
+
+    keep = ["--keep", "a", "--keep-on", "notes/kept"]
+    first = submit(site, "echo $GO_TASK_ID >a", "--array", "1-5000", *keep)
+    wait_until(delivers_without_head, "tasks with outputs are prefetched", 60)
+    site.goctl("alice", "cancel", first)
+    wait_until(lambda: site.job(first)["state"] == "cancelled", "it has ended")
+
+    array = ["--array", "1-150"]
+    second = submit(site, "echo $((GO_TASK_ID * 7)) >a", *array, *keep)
+    taken = ["--results-of", f"{second}_{{task}}:a", "--output", "b:notes/sums/{task}"]
+    third = submit(site, "read a <a; echo $((a + 3)) >b", *array, *taken)
+    site.goctl("alice", "wait", third)
+    sums = [(site.data / f"sums/{index}").read_text() for index in range(1, 151)]
+    assert sums == [f"{index * 7 + 3}\n" for index in range(1, 151)]
+    assert "prefetching" not in site.job(third)["reuse_prevented"]
+
+
 def test_long_task_holds_up_no_other(site):
     wait = "until [ $(wc -l < /srv/$GO_JOB_ID) = 149 ]; do sleep 0.1; done"
     job = submit(

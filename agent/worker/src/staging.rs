@@ -30,6 +30,7 @@ use model::files::fingerprint::InputsDigest;
 use model::files::staging::StagingAccess;
 use model::files::staging::rows::TaskRow;
 use model::jobs::assignment::Assignment;
+use model::jobs::plan::AttemptPlan;
 use nix::errno::Errno;
 use runtime::attempt_meta::AttemptMeta;
 use safepath::{CopyOptions, Credentials, PathError, Root, on_own_thread};
@@ -95,7 +96,7 @@ pub(crate) struct InputStorage<'a> {
     pub(crate) can_mount: bool,
 }
 
-/// Runs `work` on a thread of its own for at most `limit`. Returns `None` if `stopped` completes first.
+/// Runs `work` on a thread of its own for at most `limit`. `None` if `stopped` ends first.
 pub(crate) async fn run<T: Send + 'static>(
     (assignment, attempt_dir, ids): (Arc<Assignment>, AttemptDir, Credentials),
     watcher: Option<Arc<Watcher>>,
@@ -257,7 +258,9 @@ impl Transfer {
 
     /// Shows the layers of the job directory in it, if it has any.
     fn mount(&self, storage: &AttemptDirs) -> Result<(), PathError> {
-        let is_volatile = self.assignment.chain().is_some();
+        // Outputs continue after a reboot, which a volatile overlay does not survive.
+        let has_outputs = AttemptPlan::of(&self.assignment).stages.outputs;
+        let is_volatile = self.assignment.chain().is_some() && !has_outputs;
         let dir = &self.attempt_dir.dir;
         if storage.layers.linked(dir).is_ok() && storage.layers.of(dir).is_none() {
             return Err(PathError::Reader(Errno::EIO.into()));

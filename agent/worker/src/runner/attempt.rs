@@ -559,6 +559,8 @@ impl AttemptRunner {
             {
                 self.save().await?;
                 self.report_start(started);
+            } else {
+                self.exit.unreported_start = Some(started);
             }
         }
         if !self.assignment.spec.secrets.is_empty() {

@@ -130,14 +130,13 @@ impl AttemptPlan {
         let takes_results = lineage.iter().any(|lineage| !lineage.inputs.is_empty());
         let has_row_files = spec.attachments().lineage().row_upload().is_some();
         let watches = !spec.attachments().lineage().watched().is_empty();
-        let has_outputs = *is_build || images.iter().any(|images| images.save_as.is_some())
-            || staging.iter().any(|staging| staging.has_outputs());
-        // A task hands its resources on when it exits, and a server could stall the whole chain.
-        let only_reads_nearby = *version >= since::STUDIES && !has_outputs
+        let sends_to_heads = *is_build || images.iter().any(|images| images.save_as.is_some());
+        let has_outputs = sends_to_heads || staging.iter().any(|staging| staging.has_outputs());
+        // A server could stall a whole chain.
+        let stays_nearby = *version >= since::STUDIES && !sends_to_heads
             && spec.checkpoint().is_none()
-            && spec.attachments().lineage().volumes.is_empty()
             && staging.iter().all(|staging| !staging.has_urls());
-        let with_files = if only_reads_nearby { SILENT } else { PREFETCH | SILENT };
+        let with_files = if stays_nearby { SILENT } else { PREFETCH | SILENT };
         let limits_failures = array.as_deref().is_some_and(|array| {
             let ArraySpec { max_failures, indices: _, only: _, max_running: _, entries: _ } = array;
             max_failures.is_some()
@@ -204,7 +203,7 @@ impl AttemptPlan {
             prefetch: reuse(PREFETCH, size.is_some() && nodes.is_none()),
             silent_task: reuse(SILENT, count >= SILENT_TASKS_MIN),
             reports_start_with_exit: size.is_some() && init_steps.is_empty()
-                && (staging.is_none() || only_reads_nearby),
+                && (staging.is_none() || stays_nearby),
         }
     }
 }

@@ -345,7 +345,7 @@ impl World {
                 destination: "data/out-{task}".into(),
                 ..Output::default()
             };
-            // Some arrays have no output, so that their tasks can be prefetched.
+            // Some arrays have no output, so that their tasks pass their turn on at their exit.
             let only_reads = spec.array.is_some() && spec.requeue;
             let outputs = Vec::from_iter((!only_reads).then_some(output));
             spec.staging = Some(Staging::new(vec![input], outputs, Vec::new()).into());

@@ -104,7 +104,7 @@ fn each_option_prevents_what_it_did_in_release_2() {
 }
 
 #[test]
-fn task_that_only_reads_nearby_files_is_prefetched_since_version_5() {
+fn task_that_only_has_nearby_files_is_prefetched_since_version_5() {
     let with_files = |version, source: &str, outputs| {
         let input = Input {
             source: source.into(),
@@ -118,5 +118,19 @@ fn task_that_only_reads_nearby_files_is_prefetched_since_version_5() {
     assert_eq!(with_files(5, "data/in", vec![]), "warm prefetch");
     assert_eq!(with_files(0, "data/in", vec![]), "warm");
     assert_eq!(with_files(5, "https://example.org/in", vec![]), "warm");
-    assert_eq!(with_files(5, "data/in", vec![Output::default()]), "warm");
+    let output = |destination: &str| {
+        vec![Output {
+            destination: destination.into(),
+            ..Output::default()
+        }]
+    };
+    assert_eq!(
+        with_files(5, "data/in", output("data/out")),
+        "warm prefetch"
+    );
+    assert_eq!(with_files(0, "data/in", output("data/out")), "warm");
+    assert_eq!(
+        with_files(5, "data/in", output("https://example.org/out")),
+        "warm"
+    );
 }

@@ -11,7 +11,8 @@ use agent_core::runtime_error::RuntimeError;
 use model::Timestamp;
 use model::files::results::Results;
 use model::jobs::assignment::{AttemptEvent, ExitReport, StopCause};
-use model::jobs::attempt::Outcome;
+use model::jobs::attempt::{Outcome, StartInfo};
+use model::jobs::plan::{AttemptPlan, Reuse};
 use model::jobs::prefetch::SHORT_TASK;
 use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
@@ -37,6 +38,8 @@ pub(super) struct ExitDetails {
     pub(super) at: Option<Timestamp>,
     /// True if the program has run for at most [`SHORT_TASK`].
     pub(super) is_short: bool,
+    /// The start, if only the report of the exit will have it.
+    pub(super) unreported_start: Option<StartInfo>,
     pub(super) outputs_copied: Option<bool>,
     pub(super) results: Option<Box<Results>>,
     /// For the receipt of published results.
@@ -77,7 +80,9 @@ impl AttemptRunner {
             if !has_written_much && self.recorded_bytes.is_none() {
                 result = self.apply_disk_limit(result).await;
             }
-            self.pass_on_slot(&result).await;
+            if self.is_done_with_slot(&result) {
+                self.release_slot().await;
+            }
             if let Some(array) = self.recorded_bytes.and(self.array_files.clone()) {
                 let dir = self.attempt_dir.clone();
                 // What remains is removed with the array.
@@ -110,6 +115,9 @@ impl AttemptRunner {
             self.exit.at = Some(clock::now());
         }
         Box::pin(self.sync_before_stages(&mut result)).await;
+        if self.may_deliver_beside_next_task(&result) {
+            self.release_slot().await;
+        }
         self.exit.outputs_copied = self.run.stages.outputs.then_some(false);
         self.run.on_finalized(result, self.persisted.stop);
         Ok(())
@@ -120,12 +128,20 @@ impl AttemptRunner {
         has_exited && !self.has_later_stages() && self.assignment.spec.main_step() == 0
     }
 
-    /// Lets a later task of its chain have its slot, unless more must happen in it.
-    async fn pass_on_slot(&self, result: &AttemptOutcome) {
-        if self.is_done_with_slot(result) {
-            self.shared.runtime.release(&self.attempt_dir).await;
-            self.pass_on_resources(true);
-        }
+    /// True for a short task of a chain that only has to copy its outputs to volumes.
+    fn may_deliver_beside_next_task(&self, result: &AttemptOutcome) -> bool {
+        result.outcome == Outcome::Succeeded
+            && self.exit.is_short
+            && self.run.stages.outputs
+            && self.assignment.spec.staging.is_some()
+            && !self.has_epilog()
+            && AttemptPlan::of(&self.assignment).prefetch == Reuse::Allowed
+    }
+
+    /// Lets a later task of its chain have its slot.
+    async fn release_slot(&self) {
+        self.shared.runtime.release(&self.attempt_dir).await;
+        self.pass_on_resources(true);
     }
 
     /// Replaces the directory by a record, if the task has succeeded and written no file. Returns

@@ -25,10 +25,13 @@ impl AttemptRunner {
         let Some(keep_on) = self.assignment.spec.keep_on() else {
             return Some(Ok(()));
         };
-        let removed = self.shared.local_copies.removed(&keep_on.volume);
-        tokio::select! {
-            _ = timeout(REMOVAL_TIMEOUT, removed) => {}
-            () = self.wait_new_stop() => return None,
+        // The tasks of a chain are short and few, and must not wait for the heads.
+        if self.assignment.chain().is_none() {
+            let removed = self.shared.local_copies.removed(&keep_on.volume);
+            tokio::select! {
+                _ = timeout(REMOVAL_TIMEOUT, removed) => {}
+                () = self.wait_new_stop() => return None,
+            }
         }
         let shared = self.shared.clone();
         let prepare = move |transfer: &Transfer| {

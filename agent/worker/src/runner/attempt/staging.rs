@@ -1,5 +1,6 @@
 //! When the inputs of an attempt are fetched and its outputs copied, and for how long.
 
+use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ use crate::runner::prestart::create_dirs;
 use crate::staging::{self, InputStorage, TRANSFER_TIMEOUT, Transfer, TransferError};
 use crate::state_db::StateDbError;
 
+/// How long outputs may delay the news that their task has started.
+const START_REPORT_DELAY: Duration = Duration::from_secs(1);
 /// How long the destinations of outputs may delay a start.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -411,7 +414,25 @@ impl AttemptRunner {
         limit: Duration,
         work: impl FnOnce(&Transfer) -> Result<T, TransferError> + Send + 'static,
     ) -> Option<Result<T, TransferError>> {
-        self.transfer_until(limit, self.wait_new_stop(), work).await
+        let stopped = async {
+            tokio::select! {
+                () = self.wait_new_stop() => {}
+                never = self.report_late_start() => match never {},
+            }
+        };
+        self.transfer_until(limit, stopped, work).await
+    }
+
+    /// Tells the heads that a task has started, if its outputs delay the report of its exit.
+    async fn report_late_start(&self) -> Infallible {
+        if let Some(started) = &self.exit.unreported_start {
+            tokio::time::sleep(START_REPORT_DELAY).await;
+            // The record of the exit meets the same error.
+            if self.save().await.is_ok() {
+                self.report_start(started.clone());
+            }
+        }
+        std::future::pending().await
     }
 
     pub(super) async fn transfer_until<T: Send + 'static>(

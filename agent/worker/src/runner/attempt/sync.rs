@@ -57,12 +57,14 @@ impl AttemptRunner {
 
     /// True if outputs, a checkpoint or an epilog follow the exit.
     pub(super) fn has_later_stages(&self) -> bool {
+        self.run.stages.outputs || self.run.stages.checkpoint || self.has_epilog()
+    }
+
+    pub(super) fn has_epilog(&self) -> bool {
         let mut hooks = self.shared.options.hooks.iter();
-        self.run.stages.outputs
-            || self.run.stages.checkpoint
-            || *self
-                .has_epilog
-                .get_or_init(|| hooks.any(|it| it.has("epilog")))
+        *self
+            .has_epilog
+            .get_or_init(|| hooks.any(|it| it.has("epilog")))
     }
 
     /// Outputs and an epilog can take long. A reboot meanwhile must not cost the job its success.
