@@ -273,15 +273,13 @@ impl CopiedDir {
     }
 }
 
-/// Creates the missing directories of a path, and opens the last one.
+/// Creates the missing directories of a path, and opens the last one. Unlike a lookup, each `mkdir`
+/// makes NFS ask its server, so no folder is used that another host has renamed.
 fn create_directories(
     root: BorrowedFd<'_>,
     path: RelativePath<'_>,
     options: &mut CopyOptions<'_>,
 ) -> Result<OwnedFd, PathError> {
-    if let Ok(dir) = open_beneath(root, path.lookup(), O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING) {
-        return Ok(dir);
-    }
     let mut dir = open_with_error(
         root,
         RelativePath::TOP,
