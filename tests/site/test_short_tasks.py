@@ -221,6 +221,15 @@ def test_short_tasks_deliver_their_own_outputs_while_no_head_answers(site):
     assert "prefetching" not in site.job(third)["reuse_prevented"]
 
 
+def test_task_whose_delivery_lasts_shows_as_running_and_can_be_cancelled(site):
+    keep = ["--keep", "a", "--keep-on", "notes/slow"]
+    job = submit(site, "truncate -s 900G a", "--array", "1-2", *keep)
+    wait_until(lambda: counts(site, job).get("running") == 2, "the heads know of both starts")
+    site.goctl("alice", "cancel", job)
+    wait_until(lambda: site.job(job)["state"] == "cancelled", "it has ended")
+    assert not list(site.data.glob(f"slow/{job}/*"))
+
+
 def test_long_task_holds_up_no_other(site):
     wait = "until [ $(wc -l < /srv/$GO_JOB_ID) = 149 ]; do sleep 0.1; done"
     job = submit(

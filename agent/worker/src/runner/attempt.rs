@@ -223,6 +223,7 @@ impl AttemptRunner {
         matches!(action, Action::Create | Action::Start | Action::Finalize(_))
             && self.assignment.chain().is_some()
             && self.assignment.mounts.is_empty()
+            && !self.reads_in_place()
             && self.shared.runtime.shims().is_some()
             && self
                 .shared

@@ -63,6 +63,14 @@ impl AttemptRunner {
             self.pass_on_resources(true);
             tokio::time::sleep(NEXT_START_TIME).await;
         }
+        // After a restart, only the status file may know of the start.
+        if self.run.stages.outputs
+            && self.persisted.progress == AttemptProgress::Accepted
+            && let Some(started) = &result.started
+        {
+            self.set_running(started.clone(), clock::now().since(started.at));
+            self.exit.unreported_start = Some(started.clone());
+        }
         self.restore_directory(&mut result).await;
         let steps = Box::pin(self.step_results(&mut result)).await;
         self.include_earlier_steps(&mut result);
@@ -80,9 +88,7 @@ impl AttemptRunner {
             if !has_written_much && self.recorded_bytes.is_none() {
                 result = self.apply_disk_limit(result).await;
             }
-            if self.is_done_with_slot(&result) {
-                self.release_slot().await;
-            }
+            self.pass_on_slot(&result).await;
             if let Some(array) = self.recorded_bytes.and(self.array_files.clone()) {
                 let dir = self.attempt_dir.clone();
                 // What remains is removed with the array.
@@ -115,8 +121,9 @@ impl AttemptRunner {
             self.exit.at = Some(clock::now());
         }
         Box::pin(self.sync_before_stages(&mut result)).await;
-        if self.may_deliver_beside_next_task(&result) {
-            self.release_slot().await;
+        if self.only_delivers_to_volumes(&result) {
+            // It keeps its turn, so that the exits of a chain stay in their order.
+            self.shared.runtime.release(&self.attempt_dir).await;
         }
         self.exit.outputs_copied = self.run.stages.outputs.then_some(false);
         self.run.on_finalized(result, self.persisted.stop);
@@ -128,20 +135,21 @@ impl AttemptRunner {
         has_exited && !self.has_later_stages() && self.assignment.spec.main_step() == 0
     }
 
-    /// True for a short task of a chain that only has to copy its outputs to volumes.
-    fn may_deliver_beside_next_task(&self, result: &AttemptOutcome) -> bool {
+    /// True for a task that others may follow, and that needs its slot for no later stage.
+    fn only_delivers_to_volumes(&self, result: &AttemptOutcome) -> bool {
         result.outcome == Outcome::Succeeded
-            && self.exit.is_short
             && self.run.stages.outputs
             && self.assignment.spec.staging.is_some()
             && !self.has_epilog()
             && AttemptPlan::of(&self.assignment).prefetch == Reuse::Allowed
     }
 
-    /// Lets a later task of its chain have its slot.
-    async fn release_slot(&self) {
-        self.shared.runtime.release(&self.attempt_dir).await;
-        self.pass_on_resources(true);
+    /// Lets a later task of its chain have its slot, unless more must happen in it.
+    async fn pass_on_slot(&self, result: &AttemptOutcome) {
+        if self.is_done_with_slot(result) {
+            self.shared.runtime.release(&self.attempt_dir).await;
+            self.pass_on_resources(true);
+        }
     }
 
     /// Replaces the directory by a record, if the task has succeeded and written no file. Returns

@@ -58,9 +58,13 @@ impl AttemptRunner {
 
     /// After the exit is committed: frees the node, or takes back a folder that does not count.
     pub(super) async fn settle_publication(&self) {
-        let has_started = matches!(&self.persisted.progress,
-            AttemptProgress::Finished(report) if report.start_info.is_some());
-        if self.assignment.spec.keep_on().is_none() || !has_started {
+        let AttemptProgress::Finished(report) = &self.persisted.progress else {
+            return;
+        };
+        // A power loss can take the record of the start of a prefetched task.
+        let may_have_run = report.start_info.is_some()
+            || self.assignment.chain().is_some() && !report.is_given_back();
+        if self.assignment.spec.keep_on().is_none() || !may_have_run {
             return;
         }
         let Some(calls) = &self.shared.options.calls else {
@@ -127,7 +131,7 @@ impl AttemptRunner {
         }
     }
 
-    fn reads_in_place(&self) -> bool {
+    pub(super) fn reads_in_place(&self) -> bool {
         !self
             .assignment
             .spec
