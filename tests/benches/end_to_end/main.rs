@@ -35,6 +35,7 @@ mod host;
 mod images;
 mod job_throughput;
 mod memory;
+mod options;
 mod plan;
 mod ratios;
 mod report;
@@ -54,7 +55,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 26] = [
+const PARTS: [&str; 27] = [
     "plan",
     "start",
     "throughput",
@@ -68,6 +69,7 @@ const PARTS: [&str; 26] = [
     "everyday",
     "tasks",
     "scale",
+    "options",
     "apps",
     "transfers",
     "python",
@@ -139,6 +141,9 @@ fn main() -> anyhow::Result<()> {
     // Only on request, because it takes as long as all others together.
     if selected.contains(&"scale") {
         short_tasks::measure_scale(&mut bench)?;
+    }
+    if is_selected("options") {
+        options::measure(&mut bench.report)?;
     }
     if is_selected("apps") {
         apps::measure(&mut bench)?;

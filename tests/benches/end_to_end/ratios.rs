@@ -38,6 +38,18 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "process_tasks_time_tenfold" => LINEAR_GROWTH,
         "process_tasks_memory_tenfold" => NO_GROWTH,
 
+        "writing_tasks_to_xargs" => AtLeast(0.15),
+        "task_with_input_to_plain" => AtMost(1.5),
+        "task_with_results_to_plain" => AtMost(2.1),
+        "task_with_results_on_volume_to_plain" => AtMost(3.2),
+        "task_with_volume_to_plain" => AtMost(1.8),
+        "task_with_output_to_plain" => AtMost(2.0),
+        "task_with_keep_on_to_plain" => AtMost(3.5),
+        "task_with_all_options_to_plain" => AtMost(4.3),
+        "task_with_all_options_system_calls" => AtMost(1_700.0),
+        "task_with_all_options_threads" => AtMost(1.0),
+        "task_with_all_options_syncs" => AtMost(24.0),
+
         "array_logs_small_to_find"
         | "array_logs_large_to_find"
         | "array_ps_small_to_find"
