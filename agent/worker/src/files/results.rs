@@ -41,7 +41,7 @@ impl ResultFiles {
 pub(crate) fn read(attempt_dir: &AttemptDir, meta: &AttemptMeta) -> ResultFiles {
     let work = attempt_dir.work();
     let mut files = ResultFiles::default();
-    // Most jobs write none, and each read as the user starts a thread.
+    // Most jobs write none, and each read as the user needs another thread.
     let exists = |name: &str| work.join(name).symlink_metadata().is_ok();
     if ![SUMMARY_FILE, ERROR_FILE, RESULT_FILE]
         .into_iter()
