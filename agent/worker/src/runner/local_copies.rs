@@ -2,7 +2,8 @@
 //!
 //! The commit of an exit both lets the node remove them and gives its CPUs to the next task. That
 //! task waits for the removal, so that the disk needs room only for the running tasks. A removal
-//! needs its volume, which may hang, so only the tasks of that volume wait. Prefetched tasks do not.
+//! needs its volume, which may hang, so only the tasks of that volume wait.
+//! Prefetched tasks do not wait.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
