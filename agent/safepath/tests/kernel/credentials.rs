@@ -11,10 +11,15 @@ use std::thread;
 use rustix::process::getpriority_process;
 use rustix::thread::{Gid, Uid, set_thread_res_gid, set_thread_res_uid};
 use safepath::{
-    BindMounts, Credentials, Format, MountOptions, PathError, as_user, on_own_thread, resolve,
+    BindMounts, Credentials, Format, MountOptions, PathError, Root, as_user, on_own_thread, resolve,
 };
 
 use crate::fixture::{GROUP, OTHER, USER, directory, file, mode, user, with_fixture};
+
+/// The user with a group that no other test has. Tests in one process share idle threads.
+fn unshared_user(number: u32) -> Credentials {
+    Credentials::new(USER, USER, vec![GROUP + number]).unwrap()
+}
 
 fn status(field: &str) -> String {
     let status = fs::read_to_string("/proc/thread-self/status").unwrap();
@@ -45,15 +50,16 @@ fn only_the_thread_has_the_users_credentials() {
 #[test]
 fn thread_is_reused_only_for_the_same_ids_and_groups() {
     with_fixture(|_| {
+        let own = unshared_user(1);
         let seen = || (thread::current().id(), status("Uid:"), status("Groups:"));
-        let first = as_user(&user(), seen).unwrap();
+        let first = as_user(&own, seen).unwrap();
         let alone = Credentials::new(USER, USER, vec![]).unwrap();
         assert_eq!(as_user(&alone, seen).unwrap().2, "", "it has a group");
         let other = Credentials::new(OTHER, OTHER, vec![]).unwrap();
         assert_eq!(as_user(&other, seen).unwrap().1, format!("0 0 0 {OTHER}"));
-        assert_eq!(as_user(&user(), seen).unwrap(), first);
+        assert_eq!(as_user(&own, seen).unwrap(), first);
 
-        let nested = as_user(&user(), || as_user(&other, || ())).unwrap();
+        let nested = as_user(&own, || as_user(&other, || ())).unwrap();
         assert!(matches!(nested, Err(PathError::Identity { .. })));
         // What a thread of the user has started never works for the daemon.
         let uid_of_own_thread = || {
@@ -61,7 +67,7 @@ fn thread_is_reused_only_for_the_same_ids_and_groups() {
             on_own_thread(move || sender.send(status("Uid:")).unwrap()).unwrap();
             receiver.recv().unwrap()
         };
-        assert_eq!(as_user(&user(), uid_of_own_thread).unwrap(), first.1);
+        assert_eq!(as_user(&own, uid_of_own_thread).unwrap(), first.1);
         assert_eq!(uid_of_own_thread(), "0 0 0 0");
     });
 }
@@ -102,14 +108,16 @@ fn unprivileged_daemon_acts_only_as_itself() {
             let thread = scope.spawn(|| {
                 set_thread_res_gid(gid, gid, gid).unwrap();
                 set_thread_res_uid(uid, uid, uid).unwrap();
-                let other = Credentials::new(OTHER, OTHER, vec![]).unwrap();
+                let other = Credentials::new(OTHER, OTHER, vec![GROUP + 2]).unwrap();
                 let error = as_user(&other, || ()).unwrap_err();
                 assert!(
                     matches!(error, PathError::Identity { uid: OTHER, .. }),
                     "{error:?}"
                 );
-                fixture.tree().list(Path::new(""), None, 1).unwrap();
-                let found = resolve(&fixture.volume, "home", &user()).unwrap();
+                let own = unshared_user(2);
+                let tree = Root::open(&fixture.job, own.clone()).unwrap();
+                tree.list(Path::new(""), None, 1).unwrap();
+                let found = resolve(&fixture.volume, "home", &own).unwrap();
                 let options = MountOptions {
                     writable: false,
                     root_mapped_to: None,
