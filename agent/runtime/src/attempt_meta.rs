@@ -123,7 +123,7 @@ pub fn meta_path(dir: &Path) -> PathBuf {
 /// not root.
 pub fn file_ids(own: Option<&UnixIds>, default_ids: (u32, u32)) -> UnixIds {
     let (uid, gid) = match own {
-        _ if !geteuid().is_root() => (geteuid().as_raw(), getegid().as_raw()),
+        _ if !crate::is_root() => (geteuid().as_raw(), getegid().as_raw()),
         Some(ids) => return ids.clone(),
         None => default_ids,
     };

@@ -34,7 +34,7 @@ pub mod usage;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerState, ContainerStatus, Signal};
@@ -300,12 +300,18 @@ pub trait Runtime: Send + Sync {
     }
 }
 
+/// True if the daemon runs as root.
+pub fn is_root() -> bool {
+    static IS_ROOT: LazyLock<bool> = LazyLock::new(|| nix::unistd::geteuid().is_root());
+    *IS_ROOT
+}
+
 /// The paths by which a job may know this working directory of the host.
 pub fn names_of_work_dir(work: &std::path::Path) -> [PathBuf; 3] {
     [
         container::JOB_DIR.into(),
         process::GANG_DIR.into(),
-        work.canonicalize().unwrap_or(work.into()),
+        safepath::canonical(work).unwrap_or(work.into()),
     ]
 }
 

@@ -63,14 +63,14 @@ pub(crate) async fn write_files(
             }
             Err(_) | Ok(()) => {}
         }
-        let is_empty = |log: &Path| {
-            log.symlink_metadata()
-                .is_ok_and(|log| log.is_file() && log.len() == 0)
+        let is_stale = |log: &Path| match log.symlink_metadata() {
+            Ok(log) => !log.is_file() || log.len() > 0,
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
         };
         let outputs = [attempt_dir.stdout(), attempt_dir.stderr()];
         for output in outputs
             .into_iter()
-            .filter(|log| is_first_step && !is_empty(log))
+            .filter(|log| is_first_step && is_stale(log))
         {
             remove_if_exists(&output).map_err(|error| disk_error(&output, error))?;
         }
@@ -111,7 +111,7 @@ fn write_file(path: &Path, text: &str, mode: u32, owner: Option<(u32, u32)>) -> 
     file.write_all(text.as_bytes())?;
     file.set_permissions(fs::Permissions::from_mode(mode))?;
     // Only root may change a file's owner. An agent without root runs jobs as its own user.
-    if let Some((uid, gid)) = owner.filter(|_| nix::unistd::geteuid().is_root()) {
+    if let Some((uid, gid)) = owner.filter(|_| crate::is_root()) {
         fchown(&file, Some(uid), Some(gid))?;
     }
     Ok(())

@@ -25,7 +25,7 @@ mod openat;
 mod overlap;
 pub use overlap::{BATCH_FILES_MAX, overlap};
 mod resolve;
-pub use resolve::{ResolvedDir, resolve};
+pub use resolve::{ResolvedDir, canonical, resolve};
 
 mod kernel;
 mod mountinfo;
@@ -51,6 +51,6 @@ mod tree;
 mod walk;
 pub use error::{InvalidPath, PathError};
 pub use tree::{
-    ArchiveSummary, CopyOptions, Format, MemberHeader, Metadata, OpenedFile, Page, PendingSyncs,
-    Root, SKIPPED_FILES_NAME, Survey, Unwritable, Usage, file_usage, remove_all,
+    ArchiveSummary, CopyOptions, Format, MemberHeader, Metadata, NewFolder, OpenedFile, Page,
+    PendingSyncs, Root, SKIPPED_FILES_NAME, Survey, Unwritable, Usage, file_usage, remove_all,
 };

@@ -8,7 +8,7 @@ use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
@@ -16,6 +16,7 @@ use crate::error::PathError;
 use crate::limits::MOUNTINFO_BYTES_MAX;
 
 const PATH: &str = "/proc/thread-self/mountinfo";
+const FSTAB: &str = "/etc/fstab";
 /// The kernel reports each mount and unmount, but not that a folder above one was renamed.
 const READING_AGE_MAX: Duration = Duration::from_millis(200);
 
@@ -40,7 +41,17 @@ pub struct FileSystem {
 
 /// The mounted file systems, which are read again only after a change.
 #[derive(Default)]
-pub struct MountTable(Option<Reading>);
+pub struct MountTable {
+    reading: Option<Reading>,
+    expected: Option<Expected>,
+}
+
+struct Expected {
+    /// The size and the time of the file that names them.
+    version: Option<(u64, SystemTime)>,
+    at: Instant,
+    points: Arc<[PathBuf]>,
+}
 
 struct Reading {
     changes: File,
@@ -81,9 +92,8 @@ impl FileSystem {
         })
     }
 
-    /// The mount points that `/etc/fstab` has mounted at each boot.
-    pub fn expected_points() -> Vec<PathBuf> {
-        let table = std::fs::read_to_string("/etc/fstab").unwrap_or_default();
+    fn expected_points() -> Vec<PathBuf> {
+        let table = std::fs::read_to_string(FSTAB).unwrap_or_default();
         let points = table.lines().filter_map(|line| {
             let mut fields = line.split_whitespace();
             let (source, point, options) = (
@@ -104,10 +114,10 @@ impl MountTable {
     /// # Errors
     /// If `/proc` cannot be read.
     pub fn current(&mut self) -> Result<Arc<[FileSystem]>, PathError> {
-        if let Some(known) = self.0.as_ref().filter(|known| known.is_current()) {
+        if let Some(known) = self.reading.as_ref().filter(|known| known.is_current()) {
             return Ok(known.mounted.clone());
         }
-        self.0 = None;
+        self.reading = None;
         // Opened first, so that it reports each change after the reading.
         let changes = File::open(PATH).map_err(unreadable)?;
         let known = Reading {
@@ -115,7 +125,21 @@ impl MountTable {
             at: Instant::now(),
             mounted: FileSystem::mounted()?.into(),
         };
-        Ok(self.0.insert(known).mounted.clone())
+        Ok(self.reading.insert(known).mounted.clone())
+    }
+
+    /// The mount points that `/etc/fstab` has mounted at each boot.
+    pub fn expected_points(&mut self) -> Arc<[PathBuf]> {
+        let file = std::fs::metadata(FSTAB).ok();
+        let version = file.and_then(|file| Some((file.len(), file.modified().ok()?)));
+        self.expected
+            .take_if(|known| known.version != version || known.at.elapsed() >= READING_AGE_MAX);
+        let known = self.expected.get_or_insert_with(|| Expected {
+            version,
+            at: Instant::now(),
+            points: FileSystem::expected_points().into(),
+        });
+        known.points.clone()
     }
 }
 

@@ -6,7 +6,7 @@
 //! not with the path.
 
 use std::fs::File;
-use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{Mode, OFlags, ResolveFlags, fstat, open, openat2};
 use rustix::io::Errno;
@@ -33,6 +33,35 @@ pub(crate) enum MountCrossing {
     AnyMount,
     /// Other mounts are an error.
     OneMount,
+}
+
+/// A directory that was opened for one operation, or that its caller has open.
+pub(crate) enum DirFd<'a> {
+    Owned(OwnedFd),
+    Borrowed(BorrowedFd<'a>),
+}
+
+impl<'a> DirFd<'a> {
+    /// Locates a directory below `root`, or borrows that for the empty path.
+    pub(crate) fn find(
+        root: BorrowedFd<'a>,
+        path: RelativePath<'_>,
+        mount_crossing: MountCrossing,
+    ) -> Result<DirFd<'a>, PathError> {
+        if path.bytes().is_empty() {
+            return Ok(DirFd::Borrowed(root));
+        }
+        open_with_error(root, path, O_PATH_DIRECTORY_FLAGS, mount_crossing).map(DirFd::Owned)
+    }
+}
+
+impl AsFd for DirFd<'_> {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            DirFd::Owned(dir) => dir.as_fd(),
+            DirFd::Borrowed(dir) => *dir,
+        }
+    }
 }
 
 /// Opens a validated path below `dir`. Retries if the kernel reports concurrent renames.

@@ -96,6 +96,26 @@ pub(crate) fn open_root_for(root: &Path, ids: &Credentials) -> Result<OwnedFd, P
     }
 }
 
+/// Like [`Path::canonicalize`], which looks up each component, for a directory.
+///
+/// # Errors
+/// If the path cannot be resolved.
+pub fn canonical(dir: &Path) -> std::io::Result<PathBuf> {
+    if dir.iter().all(|name| name != "..") && open_without_links(dir).is_some() {
+        return Ok(dir.components().collect());
+    }
+    dir.canonicalize()
+}
+
+/// `None` unless the path is absolute, and leads to a directory without any link.
+pub(crate) fn open_without_links(dir: &Path) -> Option<OwnedFd> {
+    if !dir.is_absolute() {
+        return None;
+    }
+    let flags = O_PATH_DIRECTORY_FLAGS;
+    openat2(CWD, dir, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS).ok()
+}
+
 /// Opens a directory that the daemon or the administrator chose.
 ///
 /// Users may control a part of its path, as in `/home/$USER/data`. So a symbolic link is followed
@@ -113,12 +133,11 @@ pub(crate) fn open_root(root: &Path) -> Result<OwnedFd, PathError> {
     if !root.is_absolute() {
         return Err(invalid("the path must be absolute"));
     }
-    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     // Most paths have no link. The walk below also finds the cause of any other error.
-    let whole = flags | OFlags::DIRECTORY;
-    if let Ok(dir) = openat2(CWD, root, whole, Mode::empty(), ResolveFlags::NO_SYMLINKS) {
+    if let Some(dir) = open_without_links(root) {
         return Ok(dir);
     }
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut dir = open("/", flags, Mode::empty()).map_err(failed)?;
     // The components that are left, the next one last. `/` restarts at the top.
     let mut names: Vec<OsString> = root.iter().rev().map(Into::into).collect();

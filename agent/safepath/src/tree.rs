@@ -32,13 +32,14 @@ use crate::ids::Credentials;
 use crate::name::RelativePath;
 use crate::nfs_groups;
 use crate::openat::{
-    MountCrossing, O_PATH_DIRECTORY_FLAGS, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error,
+    MountCrossing, O_PATH_DIRECTORY_FLAGS, READ_DIR_FLAGS, locate_error, map_errno, open_beneath,
+    open_with_error,
 };
-use crate::resolve::open_root;
+use crate::resolve::{open_root, open_without_links};
 use crate::threads::as_user;
 
 pub use archive::{ArchiveSummary, Format, SKIPPED_FILES_NAME};
-pub use copy::{CopyOptions, MemberHeader, Metadata, Survey, Unwritable};
+pub use copy::{CopyOptions, MemberHeader, Metadata, NewFolder, Survey, Unwritable};
 pub(crate) use layer::is_evicted;
 pub use list::Page;
 pub use read::OpenedFile;
@@ -73,7 +74,10 @@ impl Root {
     /// [`PathError::UnsuitableDirectory`] if the path is not absolute; [`PathError::Missing`],
     /// [`PathError::Link`] and [`PathError::NotDirectory`] for its last component.
     pub fn open(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
-        let (_, _, dir) = open_dir(dir)?;
+        let dir = match open_without_links(dir) {
+            Some(opened) if dir.file_name().is_some() => opened,
+            Some(_) | None => open_dir(dir)?.2,
+        };
         Ok(Root::of(dir, ids))
     }
 
@@ -82,7 +86,7 @@ impl Root {
     /// # Errors
     /// As [`Root::open`].
     pub fn open_uncovered(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
-        let (parent, name, _) = open_dir(dir)?;
+        let (parent, name) = open_parent(dir)?;
         let open = |parent: &OwnedFd| {
             open_beneath(
                 parent.as_fd(),
@@ -96,7 +100,7 @@ impl Root {
             Err(Errno::XDEV) => open_tree(&parent, ".", alone).and_then(|parent| open(&parent)),
             dir => dir,
         };
-        let dir = dir.map_err(|errno| map_errno("open", name.bytes(), errno, MOUNT_CROSSING))?;
+        let dir = dir.map_err(|errno| locate_error(parent.as_fd(), name, errno, MOUNT_CROSSING))?;
         Ok(Root::of(dir, ids))
     }
 
@@ -146,19 +150,18 @@ impl Root {
 /// Opens a directory that the daemon chose. Returns its parent, its name, and the directory, which
 /// may be a mount point.
 fn open_dir(dir: &Path) -> Result<(OwnedFd, RelativePath<'_>, OwnedFd), PathError> {
+    let (parent, name) = open_parent(dir)?;
+    let flags = O_PATH_DIRECTORY_FLAGS;
+    let fd = open_with_error(parent.as_fd(), name, flags, MountCrossing::AnyMount)?;
+    Ok((parent, name, fd))
+}
+
+fn open_parent(dir: &Path) -> Result<(OwnedFd, RelativePath<'_>), PathError> {
     let (Some(parent), Some(name)) = (dir.parent(), dir.file_name()) else {
         return Err(PathError::UnsuitableDirectory {
             path: dir.to_path_buf(),
             reason: "the path must have a parent and a file name",
         });
     };
-    let parent = open_root(parent)?;
-    let name = RelativePath::parse(name.as_bytes())?;
-    let fd = open_with_error(
-        parent.as_fd(),
-        name,
-        O_PATH_DIRECTORY_FLAGS,
-        MountCrossing::AnyMount,
-    )?;
-    Ok((parent, name, fd))
+    Ok((open_root(parent)?, RelativePath::parse(name.as_bytes())?))
 }

@@ -7,7 +7,7 @@
 use std::os::fd::{AsFd, OwnedFd};
 
 use nix::time::{ClockId, clock_gettime};
-use rustix::fs::{Dir, DirEntry, Stat, fstat};
+use rustix::fs::{AtFlags, Dir, DirEntry, FileType, Stat, fstat, statat};
 use rustix::io::Errno;
 
 use crate::error::PathError;
@@ -64,16 +64,15 @@ impl Level {
     }
 }
 
-/// Calls `visitor` for every entry below the directory `top`. Returns true if a directory was
-/// modified before its entries were read: renamed ones may then be missing, or visited twice.
+/// Calls `visitor` for every entry below the directory `top`.
 ///
 /// # Errors
 /// The first error of `visitor`, which stops the walk, or [`PathError::TooMany`].
 pub(crate) fn walk(
     top: OwnedFd,
     visitor: &mut dyn FnMut(WalkEvent<'_>) -> Result<(), PathError>,
-) -> Result<bool, PathError> {
-    walk_sorting(top, |_| 1, visitor)
+) -> Result<(), PathError> {
+    walk_sorting(top, |_| 1, None, visitor)
 }
 
 /// Like [`walk`], in the order of the names, except in very large directories.
@@ -82,16 +81,49 @@ pub(crate) fn walk_in_order(
     visitor: &mut dyn FnMut(WalkEvent<'_>) -> Result<(), PathError>,
 ) -> Result<(), PathError> {
     let sorted_at = |depth: usize| (SORTED_NAMES_MAX / depth.pow(2)).max(PAGE_MAX);
-    walk_sorting(top, sorted_at, visitor).map(drop)
+    walk_sorting(top, sorted_at, None, visitor)
+}
+
+/// Like [`walk`], but a file or a link is opened and visited only if `count` returns false for its
+/// metadata. Returns true if a directory was modified before its entries were read: renamed ones
+/// may then be missing, or visited twice.
+pub(crate) fn walk_counting(
+    top: OwnedFd,
+    count: &dyn Fn(&Stat) -> bool,
+    visitor: &mut dyn FnMut(WalkEvent<'_>) -> Result<(), PathError>,
+) -> Result<bool, PathError> {
+    let mut counting = Counting {
+        count,
+        started: ctime_now(),
+        is_modified: false,
+    };
+    walk_sorting(top, |_| 1, Some(&mut counting), visitor)?;
+    Ok(counting.is_modified)
+}
+
+/// What [`walk_counting`] adds to a walk.
+struct Counting<'a> {
+    count: &'a dyn Fn(&Stat) -> bool,
+    started: (i64, u64),
+    is_modified: bool,
+}
+
+impl Counting<'_> {
+    /// True if the entry needs no visit.
+    fn count(&self, dir: &Dir, entry: &DirEntry) -> bool {
+        let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT;
+        let examine = || statat(dir.fd()?, entry.file_name(), flags);
+        matches!(entry.file_type(), FileType::RegularFile | FileType::Symlink)
+            && examine().is_ok_and(|stat| Kind::of(&stat) != Kind::Directory && (self.count)(&stat))
+    }
 }
 
 fn walk_sorting(
     top: OwnedFd,
     sorted_at: fn(usize) -> usize,
+    mut counting: Option<&mut Counting<'_>>,
     visitor: &mut dyn FnMut(WalkEvent<'_>) -> Result<(), PathError>,
-) -> Result<bool, PathError> {
-    let started = ctime_now();
-    let mut modified = false;
+) -> Result<(), PathError> {
     let mut path = Vec::new();
     let mut levels = Vec::new();
     let mut count = 0;
@@ -100,7 +132,9 @@ fn walk_sorting(
         path.truncate(level.path_bytes);
         match level.next(sorted_at(parents.len() + 1)) {
             None => {
-                modified |= is_modified(&level.entries, started);
+                if let Some(counting) = &mut counting {
+                    counting.is_modified |= is_modified(&level.entries, counting.started);
+                }
                 levels.pop();
             }
             Some(Err(errno)) => {
@@ -120,6 +154,9 @@ fn walk_sorting(
                         limit: WALK_ENTRIES_MAX,
                     });
                 }
+                if (counting.iter()).any(|counting| counting.count(&level.entries, &entry)) {
+                    continue;
+                }
                 if !path.is_empty() {
                     path.push(b'/');
                 }
@@ -128,7 +165,7 @@ fn walk_sorting(
             }
         }
     }
-    Ok(modified)
+    Ok(())
 }
 
 /// Seconds and nanoseconds of the clock that the kernel uses for ctimes.
@@ -212,7 +249,7 @@ mod tests {
 
     fn walk_dir(dir: &Path, visitor: &mut dyn FnMut(&[u8])) -> bool {
         let top = File::open(dir).unwrap().into();
-        let walked = walk(top, &mut |event| {
+        let walked = walk_counting(top, &|_| false, &mut |event| {
             if let WalkEvent::Entry(found) = event {
                 visitor(found.path);
             }

@@ -40,6 +40,8 @@ use nix::fcntl::OFlag;
 use runtime::attempt_meta::AttemptMeta;
 use transport::message::LogStream;
 
+pub(crate) use self::durability::Durability;
+
 /// Mode of an attempt's directory: set-group-ID, so that the job's group can read new files.
 const DIRECTORY_MODE: u32 = 0o2750;
 
@@ -52,7 +54,7 @@ fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
 
 /// Changes the owner if running as root. Otherwise jobs run as the same user as `goagent`.
 fn chown_if_root(path: &Path, uid: Option<u32>, gid: u32) -> io::Result<()> {
-    if nix::unistd::geteuid().is_root() {
+    if runtime::is_root() {
         chown(path, uid, Some(gid))
     } else {
         Ok(())

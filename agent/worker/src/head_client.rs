@@ -5,6 +5,7 @@ mod client;
 mod credit_sender;
 mod data_connection;
 mod disks;
+mod file_limits;
 mod files;
 mod free_space;
 mod job_session;

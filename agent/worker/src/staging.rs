@@ -40,6 +40,7 @@ use transport::message::SecretFile;
 
 use crate::availability::Watcher;
 use crate::calls::CallClient;
+use crate::files::Durability;
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::disk_usage::QuotaReservation;
 use crate::uploads::{AttemptUploads, UploadCache};
@@ -79,6 +80,8 @@ pub(crate) struct Transfer {
     assignment: Arc<Assignment>,
     attempt_dir: AttemptDir,
     ids: Credentials,
+    /// That of the lists beside the job directory.
+    durability: Durability,
     watcher: Option<Arc<Watcher>>,
     runtime: tokio::runtime::Handle,
     /// Set to the reason if the transfer must end.
@@ -99,6 +102,7 @@ pub(crate) struct InputStorage<'a> {
 /// Runs `work` on a thread of its own for at most `limit`. `None` if `stopped` ends first.
 pub(crate) async fn run<T: Send + 'static>(
     (assignment, attempt_dir, ids): (Arc<Assignment>, AttemptDir, Credentials),
+    durability: Durability,
     watcher: Option<Arc<Watcher>>,
     limit: Duration,
     stopped: impl Future<Output = ()>,
@@ -110,6 +114,7 @@ pub(crate) async fn run<T: Send + 'static>(
         assignment,
         attempt_dir,
         ids,
+        durability,
         watcher,
         runtime: tokio::runtime::Handle::current(),
         abort,
@@ -170,7 +175,10 @@ impl Transfer {
         let takes_results = !spec.attachments().lineage().inputs.is_empty();
         let mut taken = results::Taken::default();
         let mut read = InputsDigest::default();
-        for part in input_order(spec) {
+        let parts = input_order(spec);
+        // That record includes all that is given before.
+        let records_fetched = spec.keep_on().is_some() && parts.contains(&InputPart::NamedInputs);
+        for part in parts {
             match part {
                 InputPart::Uploads => {
                     let uploads = self.uploads(node.cache)?;
@@ -183,17 +191,21 @@ impl Transfer {
                 }
                 InputPart::Results => taken = self.fetch_results(node, &mut options)?,
                 InputPart::RecordGiven => {
-                    if takes_results || node.layer_owner.is_none() {
-                        storage
-                            .record_given(&self.attempt_dir, &self.ids, &taken.origins)
-                            .map_err(about("inputs"))?;
+                    let (dir, ids) = (&self.attempt_dir, &self.ids);
+                    let passed = storage.record_passed(dir, ids, &taken.origins);
+                    passed.map_err(about("inputs"))?;
+                    if !records_fetched && (takes_results || node.layer_owner.is_none()) {
+                        let given = storage.record_given(dir, ids, self.durability);
+                        given.map_err(about("inputs"))?;
                     }
                     self.mount_results(node, std::mem::take(&mut taken.mounts))?;
                 }
                 InputPart::NamedInputs => {
                     let paths =
                         self.fetch_named_inputs(secrets, node.cache, &mut read, &mut options)?;
-                    self.record_fetched(storage, &paths)?;
+                    if records_fetched {
+                        self.record_fetched(storage, &paths)?;
+                    }
                     if read != InputsDigest::default() {
                         let recorded = storage.record_read(self.attempt_dir.attempt, read);
                         recorded

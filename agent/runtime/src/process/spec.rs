@@ -25,7 +25,7 @@ const FILES_MAX: u64 = 65_536;
 
 /// Rejects an assignment that this runtime can never run.
 pub(super) fn check(assignment: &Assignment) -> Result<(), RuntimeError> {
-    if !nix::unistd::geteuid().is_root() {
+    if !crate::is_root() {
         return invalid_request(
             "the process runtime needs root: run goagent as root, or use Docker".into(),
         );

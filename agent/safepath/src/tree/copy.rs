@@ -10,9 +10,11 @@ mod holes;
 mod link;
 mod member;
 mod metadata;
+mod new_folder;
 mod resume;
 mod single;
 mod small_files;
+mod temporary_name;
 mod unpack;
 mod writeback;
 
@@ -27,14 +29,16 @@ use std::time::SystemTime;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, Stat, fstat, futimens, statat, utimensat};
 use rustix::fs::{
     RenameFlags, ioctl_ficlone, linkat, mkdirat, openat, readlinkat, renameat, renameat_with,
-    symlinkat, unlinkat,
+    symlinkat,
 };
 use rustix::io::Errno;
 
 use self::attributes::MODE_MASK;
 pub use self::member::MemberHeader;
 pub use self::metadata::{Metadata, Survey};
+pub use self::new_folder::NewFolder;
 pub use self::single::Unwritable;
+use self::temporary_name::TemporaryName;
 use self::writeback::Writeback;
 use super::Root;
 use super::read::READ_FLAGS;
@@ -47,13 +51,15 @@ use crate::kind::Kind;
 use crate::limits::COPY_BUFFER_BYTES;
 use crate::name::{RelativePath, truncated};
 use crate::openat::{
-    MountCrossing, O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, link_error, locate_error,
-    map_errno, open_beneath, open_with_error, reopen,
+    DirFd, MountCrossing, O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, link_error,
+    locate_error, map_errno, open_beneath, open_with_error, reopen,
 };
 use crate::resolve::open_root_for;
 use crate::walk::{WalkEntry, WalkEvent, walk};
 
 const MOUNT_CROSSING: MountCrossing = MountCrossing::AnyMount;
+const WRITE_FLAGS: OFlags = OFlags::WRONLY.union(OFlags::CLOEXEC);
+const CREATE_FLAGS: OFlags = WRITE_FLAGS.union(OFlags::CREATE).union(OFlags::EXCL);
 /// Permissions of a file that is not copied from another one, before the umask.
 const FILE_MODE: u32 = 0o666;
 /// Permissions of created parent directories, before the umask.
@@ -230,15 +236,14 @@ fn copy_contents(
             for complete in parents.drain(depth + 1..) {
                 complete.finish(from.path, options)?;
             }
-            let top = parents[0].dir.as_fd();
-            let dir = open_with_error(top, parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
             let target = Target {
-                dir,
+                dir: DirFd::Borrowed(parents[depth].dir.as_fd()),
                 name,
                 path,
                 replaces: true,
             };
-            parents.extend(target.write_entry(entry, options, method)?);
+            let created = target.write_entry(entry, options, method)?;
+            parents.extend(created);
             Ok(())
         }
         WalkEvent::Skipped(path, reason) => Err(PathError::System {
@@ -275,17 +280,12 @@ impl CopiedDir {
 
 /// Creates the missing directories of a path, and opens the last one. Unlike a lookup, each `mkdir`
 /// makes NFS ask its server, so no folder is used that another host has renamed.
-fn create_directories(
-    root: BorrowedFd<'_>,
+fn create_directories<'a>(
+    root: BorrowedFd<'a>,
     path: RelativePath<'_>,
     options: &mut CopyOptions<'_>,
-) -> Result<OwnedFd, PathError> {
-    let mut dir = open_with_error(
-        root,
-        RelativePath::TOP,
-        O_PATH_DIRECTORY_FLAGS,
-        MOUNT_CROSSING,
-    )?;
+) -> Result<DirFd<'a>, PathError> {
+    let mut dir = DirFd::Borrowed(root);
     for component in path.components() {
         match mkdirat(&dir, component, Mode::from_raw_mode(DIRECTORY_MODE)) {
             Ok(()) => {
@@ -298,20 +298,16 @@ fn create_directories(
             Err(Errno::EXIST) => {}
             Err(errno) => return Err(error_of("create the directory", path.bytes())(errno)),
         }
-        dir = open_beneath(
-            dir.as_fd(),
-            component,
-            O_PATH_DIRECTORY_FLAGS,
-            MOUNT_CROSSING,
-        )
-        .map_err(|errno| locate_error(root, path, errno, MOUNT_CROSSING))?;
+        let flags = O_PATH_DIRECTORY_FLAGS;
+        let next = open_beneath(dir.as_fd(), component, flags, MOUNT_CROSSING);
+        dir = DirFd::Owned(next.map_err(|errno| locate_error(root, path, errno, MOUNT_CROSSING))?);
     }
     Ok(dir)
 }
 
 /// A name in an open directory.
 struct Target<'a> {
-    dir: OwnedFd,
+    dir: DirFd<'a>,
     name: &'a [u8],
     /// The whole path, for errors.
     path: RelativePath<'a>,
@@ -321,7 +317,7 @@ struct Target<'a> {
 
 impl<'a> Target<'a> {
     fn create_parents(
-        root: BorrowedFd<'_>,
+        root: BorrowedFd<'a>,
         path: RelativePath<'a>,
         options: &mut CopyOptions<'_>,
     ) -> Result<Target<'a>, PathError> {
@@ -357,6 +353,7 @@ impl<'a> Target<'a> {
             }
             Kind::File => {
                 let file = reopen(entry.fd.as_fd(), READ_FLAGS).map_err(unreadable)?;
+                // Only the attributes after the opening are current on NFS.
                 let modified = file.metadata().and_then(|source| source.modified());
                 self.create_file(Some(mode), modified.ok(), options, |copy, options| {
                     // XFS and btrfs can share the blocks until one of the files changes.
@@ -386,11 +383,12 @@ impl<'a> Target<'a> {
             Kind::Link => {
                 options.reserve(ENTRY_BYTES)?;
                 let link = readlinkat(&entry.fd, "", Vec::new()).map_err(unreadable)?;
-                let temporary = TemporaryName::new(&self.dir, options.temporary_name);
-                symlinkat(&link, &self.dir, temporary.name).map_err(failed)?;
+                let create = |name: &str| symlinkat(&link, &self.dir, name);
+                let name = options.temporary_name;
+                let (temporary, ()) = TemporaryName::create(self, name, create).map_err(failed)?;
                 let times = attributes::times(&entry.stat);
-                let _ = utimensat(&self.dir, temporary.name, &times, AtFlags::SYMLINK_NOFOLLOW);
-                self.take_name(temporary.name).map_err(failed)?;
+                let _ = utimensat(&self.dir, name, &times, AtFlags::SYMLINK_NOFOLLOW);
+                temporary.rename(self).map_err(failed)?;
                 Ok(None)
             }
             kind @ Kind::Other => {
@@ -454,7 +452,7 @@ impl<'a> Target<'a> {
         source_mode: Option<u32>,
         modified: Option<SystemTime>,
         options: &mut CopyOptions<'_>,
-    ) -> Result<File, PathError> {
+    ) -> Result<(), PathError> {
         self.create_file(source_mode, modified, options, |file, options| {
             self.write_content(reader, file, 0, options)
         })
@@ -466,31 +464,37 @@ impl<'a> Target<'a> {
         modified: Option<SystemTime>,
         options: &mut CopyOptions<'_>,
         fill: impl FnOnce(&File, &mut CopyOptions<'_>) -> Result<(), PathError>,
-    ) -> Result<File, PathError> {
+    ) -> Result<(), PathError> {
         options.reserve(ENTRY_BYTES)?;
         let failed = error_of("write", self.path.bytes());
-        let temporary = TemporaryName::new(&self.dir, options.temporary_name);
         let mode = Mode::from(source_mode.unwrap_or(FILE_MODE) & allowed_by(self.replaced()));
-        let flags = OFlags::WRONLY | OFlags::CLOEXEC;
-        let unnamed = openat(&self.dir, ".", flags | OFlags::TMPFILE, mode);
-        let (is_unnamed, flags) = (unnamed.is_ok(), flags | OFlags::CREATE | OFlags::EXCL);
-        let created = unnamed.or_else(|_| openat(&self.dir, temporary.name, flags, mode));
-        let file = File::from(created.map_err(failed)?);
-        fill(&file, options)?;
-        self.finish(&file, source_mode, modified, options)?;
-        if is_unnamed {
-            let path = format!("/proc/thread-self/fd/{}", file.as_raw_fd());
-            linkat(
-                CWD,
-                path,
-                &self.dir,
-                temporary.name,
-                AtFlags::SYMLINK_FOLLOW,
-            )
-            .map_err(failed)?;
+        let name = options.temporary_name;
+        let complete = |file: OwnedFd| {
+            let file = File::from(file);
+            fill(&file, options)?;
+            self.finish(&file, source_mode, modified, options)?;
+            Ok::<_, PathError>(file)
+        };
+        let Ok(unnamed) = openat(&self.dir, ".", WRITE_FLAGS | OFlags::TMPFILE, mode) else {
+            let create = |name: &str| openat(&self.dir, name, CREATE_FLAGS, mode);
+            let (temporary, file) = TemporaryName::create(self, name, create).map_err(failed)?;
+            let _open = complete(file)?;
+            return temporary.rename(self).map_err(failed);
+        };
+        self.name_file(&complete(unnamed)?, name).map_err(failed)
+    }
+
+    /// Gives a complete file without a name this one. Only a rename can replace another.
+    fn name_file(&self, file: &File, temporary_name: &str) -> Result<(), Errno> {
+        let path = format!("/proc/thread-self/fd/{}", file.as_raw_fd());
+        let link = |name: &[u8]| linkat(CWD, &path, &self.dir, name, AtFlags::SYMLINK_FOLLOW);
+        match link(self.name) {
+            Err(Errno::EXIST) if self.replaces => {}
+            linked => return linked,
         }
-        self.take_name(temporary.name).map_err(failed)?;
-        Ok(file)
+        let link = |name: &str| link(name.as_bytes());
+        let (temporary, ()) = TemporaryName::create(self, temporary_name, link)?;
+        temporary.rename(self)
     }
 
     /// Renames a complete file or link in this directory.
@@ -570,31 +574,6 @@ impl CopyOptions<'_> {
 
     fn reserve(&mut self, bytes: u64) -> Result<(), PathError> {
         (self.reserve)(bytes).map_err(PathError::Reader)
-    }
-}
-
-/// A name that is unused before and after the life of this value.
-struct TemporaryName<'a> {
-    dir: &'a OwnedFd,
-    name: &'a str,
-}
-
-impl<'a> TemporaryName<'a> {
-    fn new(dir: &'a OwnedFd, name: &'a str) -> TemporaryName<'a> {
-        let temporary = TemporaryName { dir, name };
-        temporary.remove();
-        temporary
-    }
-
-    fn remove(&self) {
-        // It is usually missing. If it cannot be removed, creating it fails.
-        let _ = unlinkat(self.dir, self.name, AtFlags::empty());
-    }
-}
-
-impl Drop for TemporaryName<'_> {
-    fn drop(&mut self) {
-        self.remove();
     }
 }
 

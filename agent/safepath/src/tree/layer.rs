@@ -89,7 +89,7 @@ impl Root {
                 }
                 WalkEvent::Entry(_) | WalkEvent::Skipped(..) => Ok(()),
             };
-            walk(self.entries()?, &mut visit).map(drop)
+            walk(self.entries()?, &mut visit)
         })
     }
 

@@ -18,7 +18,7 @@ use crate::error::PathError;
 use crate::kind::Kind;
 use crate::limits::{PAGE_MAX, SCAN_MAX};
 use crate::name::RelativePath;
-use crate::openat::{O_PATH_FLAGS, READ_DIR_FLAGS, map_errno, open_with_error};
+use crate::openat::{O_PATH_FLAGS, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error};
 
 /// One page of a directory listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,13 +40,33 @@ impl Root {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         self.as_user(|| {
             let fd = open_with_error(self.fd(), path, O_PATH_FLAGS, self.crossing)?;
-            let stat = rustix::fs::fstat(&fd)
-                .map_err(|errno| map_errno("open", path.bytes(), errno, MOUNT_CROSSING))?;
-            // That fails for anything but a link.
-            let target = readlinkat(&fd, "", Vec::new()).ok();
-            let target = target.map(|target| OsString::from_vec(target.into_bytes()));
+            let failed = |errno| map_errno("open", path.bytes(), errno, MOUNT_CROSSING);
+            let stat = rustix::fs::fstat(&fd).map_err(failed)?;
+            let mut target = None;
+            if Kind::of(&stat) == Kind::Link {
+                let text = readlinkat(&fd, "", Vec::new()).ok();
+                target = text.map(|text| OsString::from_vec(text.into_bytes()));
+            }
             Ok(Entry::new(OsString::new(), &stat, target))
         })
+    }
+
+    /// True if the path is known not to exist.
+    pub fn lacks(&self, path: &Path) -> bool {
+        let found = self.as_user(|| {
+            let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+            Ok(open_beneath(self.fd(), path.lookup(), O_PATH_FLAGS, self.crossing).map(drop))
+        });
+        matches!(found, Ok(Err(Errno::NOENT)))
+    }
+
+    /// Fails unless the user may open a directory to list it.
+    ///
+    /// # Errors
+    /// Errors of the path as in [`resolve`](crate::resolve()).
+    pub fn check_directory(&self, path: &Path) -> Result<(), PathError> {
+        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        self.as_user(|| open_with_error(self.fd(), path, READ_DIR_FLAGS, self.crossing).map(drop))
     }
 
     /// Lists entries whose names are greater than `after`, with the user's permissions: at most

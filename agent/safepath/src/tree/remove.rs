@@ -11,9 +11,7 @@ use super::{MOUNT_CROSSING, Root, open_dir};
 use crate::error::PathError;
 use crate::kind::Kind;
 use crate::name::{RelativePath, truncated};
-use crate::openat::{
-    O_PATH_DIRECTORY_FLAGS, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error,
-};
+use crate::openat::{DirFd, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error};
 use crate::remove_contents::remove_contents;
 use crate::walk::{WalkEvent, walk};
 
@@ -28,8 +26,7 @@ impl Root {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         let (parent, name) = path.split()?;
         self.as_user(|| {
-            let parent =
-                open_with_error(self.fd(), parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
+            let parent = DirFd::find(self.fd(), parent, MOUNT_CROSSING)?;
             remove(parent.as_fd(), name, path.bytes())
         })
     }

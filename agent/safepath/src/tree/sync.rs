@@ -4,9 +4,7 @@
 //! that another call has reported, and does not reach the servers of SMB and FUSE.
 
 use std::fs::File;
-use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{OFlags, fsync};
 use rustix::io::{Errno, fcntl_dupfd_cloexec};
@@ -31,21 +29,13 @@ pub struct PendingSyncs {
 }
 
 struct Unsynced {
+    /// Not opened with `O_PATH`.
     file: File,
     kind: Kind,
     path: Vec<u8>,
 }
 
 impl PendingSyncs {
-    /// Adds a directory whose entries are complete.
-    ///
-    /// # Errors
-    /// Errors of the path as in [`resolve`](crate::resolve()); as [`PendingSyncs::finish`].
-    pub fn add_directory(&mut self, root: &Root, path: &Path) -> Result<(), PathError> {
-        let dir = File::from(root.subtree(path)?.dir);
-        self.add(dir, Kind::Directory, path.as_os_str().as_bytes())
-    }
-
     /// Makes all that was added durable. A file server needs a thread of the user for that.
     ///
     /// # Errors
@@ -64,14 +54,17 @@ impl PendingSyncs {
     }
 
     fn sync(&mut self) -> Result<(), PathError> {
-        let results = overlap(&std::mem::take(&mut self.open), |_, unsynced| {
-            let synced = match unsynced.kind {
-                Kind::Directory => sync_directory(unsynced.file.as_fd()),
-                Kind::File | Kind::Link | Kind::Other => sync_file(&unsynced.file),
-            };
-            synced.map_err(|errno| map_errno("write", &unsynced.path, errno, MOUNT_CROSSING))
+        let all = std::mem::take(&mut self.open);
+        let results = overlap(&all, |_, unsynced| match fsync(&unsynced.file) {
+            // As in `sync_directory`.
+            Err(Errno::ACCESS | Errno::INVAL) if unsynced.kind == Kind::Directory => Ok(()),
+            synced => synced,
         });
-        results.into_iter().collect()
+        for (Unsynced { file, path, .. }, synced) in all.into_iter().zip(results) {
+            let closed = synced.and_then(|()| close(file.into()));
+            closed.map_err(|errno| map_errno("write", &path, errno, MOUNT_CROSSING))?;
+        }
+        Ok(())
     }
 }
 
@@ -136,8 +129,11 @@ pub(super) fn sync_file(file: &File) -> Result<(), Errno> {
 
 /// Network file systems report errors of writes when any descriptor of a file is closed.
 pub(super) fn check_close(file: &File) -> Result<(), Errno> {
-    let closed = nix::unistd::close(fcntl_dupfd_cloexec(file, 0)?);
-    closed.map_err(|errno| Errno::from_raw_os_error(errno as i32))
+    close(fcntl_dupfd_cloexec(file, 0)?)
+}
+
+pub(super) fn close(file: OwnedFd) -> Result<(), Errno> {
+    nix::unistd::close(file).map_err(|errno| Errno::from_raw_os_error(errno as i32))
 }
 
 /// Makes the names in a directory durable, unless the user may write to it but not read it.

@@ -1,5 +1,6 @@
 //! Disk usage of a tree.
 
+use std::cell::RefCell;
 use std::collections::HashSet;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -7,16 +8,16 @@ use std::path::Path;
 
 use rustix::fs::{FileType, Mode, OFlags, Stat, fstat};
 
-use super::Root;
 use super::read::READ_FLAGS;
+use super::{MOUNT_CROSSING, Root};
 use crate::entry::size;
 use crate::error::PathError;
 use crate::exclusive_walk;
 use crate::kernel::file_attributes;
 use crate::kind::Kind;
 use crate::limits::LINKED_BYTES_MIN;
-use crate::openat::reopen;
-use crate::walk::{WalkEvent, walk};
+use crate::openat::{map_errno, reopen};
+use crate::walk::{WalkEvent, walk_counting};
 
 /// Unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
@@ -68,22 +69,36 @@ impl Root {
     /// # Errors
     /// If the directory cannot be opened, or there are too many entries.
     pub fn usage(&self) -> Result<Usage, PathError> {
-        let mut usage = Usage {
-            complete: true,
-            ..Usage::default()
+        let top = self.entries()?;
+        let failed = |errno| map_errno("open", b".", errno, MOUNT_CROSSING);
+        let device = fstat(&top).map_err(failed)?.st_dev;
+        let sum = RefCell::new((Usage::default(), HashSet::new()));
+        let add = |stat: &Stat, bytes| {
+            let (usage, counted) = &mut *sum.borrow_mut();
+            usage.add(stat, bytes, counted);
         };
-        let mut counted = HashSet::new();
-        let modified = walk(self.entries()?, &mut |event| {
+        let count = |stat: &Stat| {
+            let is_plain = stat.st_dev == device && !may_have_reserve(stat);
+            if is_plain {
+                add(stat, allocated_bytes(stat));
+            }
+            is_plain
+        };
+        let mut complete = true;
+        let modified = walk_counting(top, &count, &mut |event| {
             match event {
-                WalkEvent::Skipped(..) => usage.complete = false,
+                WalkEvent::Skipped(..) => complete = false,
                 WalkEvent::Entry(found) => {
-                    let bytes = used_bytes(found.fd.as_fd(), &found.stat);
-                    usage.add(&found.stat, bytes, &mut counted);
+                    add(&found.stat, used_bytes(found.fd.as_fd(), &found.stat));
                 }
             }
             Ok(())
         })?;
-        Ok(Usage { modified, ..usage })
+        Ok(Usage {
+            complete,
+            modified,
+            ..sum.into_inner().0
+        })
     }
 
     /// Measures a tree that nobody changes meanwhile, however deep it is.
@@ -117,7 +132,7 @@ pub fn file_usage(path: &Path) -> io::Result<u64> {
 /// than the file has, and XFS takes it back when the disk fills up.
 fn used_bytes(file: BorrowedFd<'_>, stat: &Stat) -> u64 {
     let allocated = allocated_bytes(stat);
-    if Kind::of(stat) != Kind::File || allocated.saturating_sub(size(stat)) < RESERVE_BYTES_MIN {
+    if !may_have_reserve(stat) {
         return allocated;
     }
     let opened = reopen(file, READ_FLAGS).map_err(io::Error::from);
@@ -129,6 +144,11 @@ fn used_bytes(file: BorrowedFd<'_>, stat: &Stat) -> u64 {
         }
         Ok(_) | Err(_) => allocated,
     }
+}
+
+fn may_have_reserve(stat: &Stat) -> bool {
+    let beyond_end = allocated_bytes(stat).saturating_sub(size(stat));
+    Kind::of(stat) == Kind::File && beyond_end >= RESERVE_BYTES_MIN
 }
 
 pub(super) fn allocated_bytes(stat: &Stat) -> u64 {

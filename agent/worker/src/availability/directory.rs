@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use model::cluster::policy::Volume;
 use model::files::volume_view::{Directory, MountPoints, VolumeOrder};
-use safepath::{Credentials, FileSystem, as_user};
+use safepath::{Credentials, FileSystem, as_user, canonical};
 use sha2::{Digest, Sha256};
 
 use super::mounts::{self, LOCAL, containing, is_remote};
@@ -36,7 +36,7 @@ pub(super) fn look(order: &VolumeOrder, seen: &MountPoints) -> Result<Directory,
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(fixed.metadata().ok()),
         found => found.map(Some),
     };
-    let path = fixed.canonicalize().unwrap_or(fixed.into());
+    let path = canonical(fixed).unwrap_or(fixed.into());
     let mounted = mounts::table().map_err(|error| Absence::Hidden(error.to_string()))?;
     let own = containing(&mounted, &path).cloned().unwrap_or_default();
     // With variables in the path, what is missing below it concerns only some users.
@@ -97,7 +97,7 @@ pub(super) fn look(order: &VolumeOrder, seen: &MountPoints) -> Result<Directory,
 
 /// True if a directory exists, and is on a disk of this node.
 pub(super) fn is_on_own_disk(dir: &Path) -> bool {
-    let path = dir.join(".").metadata().and_then(|_| dir.canonicalize());
+    let path = dir.join(".").metadata().and_then(|_| canonical(dir));
     path.ok()
         .zip(mounts::table().ok())
         .is_some_and(|(path, mounted)| {

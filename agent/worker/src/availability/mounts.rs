@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use model::files::volume_view::MountPoints;
-use safepath::{FileSystem, MountTable, PathError};
+use safepath::{FileSystem, MountTable, PathError, canonical};
+
+use super::lock;
 
 /// File systems that only their own machine has, unless it exports them.
 pub(super) const LOCAL: [&str; 9] = [
@@ -35,19 +37,17 @@ const TRANSIENT: [&str; 10] = [
     "ecryptfs",
 ];
 
+static TABLE: LazyLock<Mutex<MountTable>> = LazyLock::new(Mutex::default);
+
 /// The mounted file systems. Each stage of each task asks for them.
 pub(super) fn table() -> Result<Arc<[FileSystem]>, PathError> {
-    static TABLE: LazyLock<Mutex<MountTable>> = LazyLock::new(Mutex::default);
-    TABLE
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .current()
+    lock(&TABLE).current()
 }
 
 /// The mount points of a directory: its own, those below it, and with `follows_links` those to
 /// which its entries are links.
 pub(super) fn of(dir: &str, follows_links: bool) -> Option<MountPoints> {
-    let path = Path::new(dir).canonicalize().ok()?;
+    let path = canonical(dir.as_ref()).ok()?;
     let mounted = table().ok()?;
     let own = containing(&mounted, &path)?;
     let below = mounted
@@ -78,14 +78,9 @@ pub(super) fn of(dir: &str, follows_links: bool) -> Option<MountPoints> {
 pub(super) fn check_dir(dir: &Path, seen: &MountPoints) -> Result<(), String> {
     // The dot makes an automounter mount it.
     drop(dir.join(".").metadata());
-    let path = dir.ancestors().find_map(|above| {
-        Some(
-            above
-                .canonicalize()
-                .ok()?
-                .join(dir.strip_prefix(above).ok()?),
-        )
-    });
+    let path = dir
+        .ancestors()
+        .find_map(|above| Some(canonical(above).ok()?.join(dir.strip_prefix(above).ok()?)));
     let mounted = table().map_err(|error| error.to_string())?;
     check(path.as_deref().unwrap_or(dir), true, &mounted, seen)
 }
@@ -104,7 +99,8 @@ pub(super) fn check(
     let is_above = |point: &Path| path.starts_with(point) && point.starts_with(&own.point);
     let is_below = |point: &Path| includes_below && point.starts_with(path);
     // Only those that are not mounted are resolved, because the server of another may hang.
-    let listed = FileSystem::expected_points().into_iter().filter(is_bare);
+    let expected = lock(&TABLE).expected_points();
+    let listed = expected.iter().filter(|point| is_bare(point)).cloned();
     let mut listed = listed
         .map(|point| point.canonicalize().unwrap_or(point))
         .filter(is_bare);

@@ -174,14 +174,19 @@ impl Known {
         timeout(LOOK_TIMEOUT, done).await.ok()?
     }
 
-    /// The recorded view, with what is there now.
-    async fn look(&self) -> VolumeView {
-        let found = self
-            .blocking(|own| directory::look(&own.order, &own.mount_points))
-            .await;
-        self.view_of(found.unwrap_or(Err(Absence::Hidden(
-            "its file system does not answer".into(),
-        ))))
+    /// The recorded view with what is there now, and the mount points of a directory that is.
+    async fn look(&self) -> (VolumeView, Option<MountPoints>) {
+        let look = |own: &Known| {
+            let volume = &own.order.volume;
+            let found = directory::look(&own.order, &own.mount_points)?;
+            let follows_links = volume.host_path.contains('$');
+            Ok((found, mounts::of(volume.fixed_path(), follows_links)))
+        };
+        let silence = || Err(Absence::Hidden("its file system does not answer".into()));
+        match self.blocking(look).await.unwrap_or_else(silence) {
+            Ok((found, seen)) => (self.view_of(Ok(found)), seen),
+            Err(absence) => (self.view_of(Err(absence)), None),
+        }
     }
 
     fn view_of(&self, found: Result<Directory, Absence>) -> VolumeView {
@@ -347,6 +352,15 @@ impl Watcher {
         owner.path_in(&known.order.volume, project)
     }
 
+    /// The name of a volume that has this directory for some user or project.
+    pub(crate) fn volume_at(&self, host_path: &str) -> Option<String> {
+        let (_, volumes) = &*self.volumes.list.borrow();
+        let is_exact = |known: &&Known| known.order.volume.host_path == host_path;
+        let exact = volumes.values().find(is_exact);
+        let known = exact.or_else(|| volumes.values().find(|known| known.may_be_at(host_path)))?;
+        Some(known.order.volume.name.clone())
+    }
+
     /// Fails if an input or an output would not use the files of its volume now. Blocks.
     pub(crate) fn check_transfer(&self, name: &str, host_path: &str) -> Result<(), String> {
         match self.known(name) {
@@ -455,7 +469,7 @@ impl Watcher {
 
     /// Like [`Known::look`], and reports the file systems that are new.
     async fn look_at(&self, known: &Known) -> VolumeView {
-        let mut view = known.look().await;
+        let (mut view, seen) = known.look().await;
         if let Some(directory) = &mut view.directory
             && *self.cluster_version.borrow() < Some(since::VOLUME_TARGETS)
         {
@@ -464,11 +478,7 @@ impl Watcher {
         if view.missing.is_some() {
             return view;
         }
-        let seen = known.blocking(|own| {
-            let volume = &own.order.volume;
-            mounts::of(volume.fixed_path(), volume.host_path.contains('$'))
-        });
-        match self.report_mounts(known, seen.await.flatten()).await {
+        match self.report_mounts(known, seen).await {
             Ok(()) => view,
             Err(reason) => known.view_of(Err(Absence::Hidden(reason.into()))),
         }

@@ -202,18 +202,24 @@ impl DiskUsageTable {
     pub(crate) fn measure_again(&self, attempt_dir: &AttemptDir) {
         let finished = self.table().attempts.contains_key(&attempt_dir.attempt);
         if finished {
-            let layers = &self.storage.layers;
-            if let Ok(Some(meta)) = self.storage.read_meta(attempt_dir.attempt)
-                && layers
-                    .release_if_empty(&attempt_dir.dir, &meta)
-                    .unwrap_or(false)
-            {
-                layers.gc();
-                self.prune();
-            }
-            self.measure(attempt_dir);
+            self.measure_after_removal(attempt_dir);
             self.report();
         }
+    }
+
+    /// Like [`DiskUsageTable::measure`]. An empty directory loses its layers first. Blocks.
+    pub(crate) fn measure_after_removal(&self, attempt_dir: &AttemptDir) {
+        let layers = &self.storage.layers;
+        if layers.of(&attempt_dir.dir).is_some()
+            && let Ok(Some(meta)) = self.storage.read_meta(attempt_dir.attempt)
+            && layers
+                .release_if_empty(&attempt_dir.dir, &meta)
+                .unwrap_or(false)
+        {
+            layers.gc();
+            self.prune();
+        }
+        self.measure(attempt_dir);
     }
 
     fn measure_with(&self, attempt_dir: &AttemptDir, mut meta: AttemptMeta) {

@@ -14,6 +14,23 @@ use tokio::task::spawn_blocking;
 
 use super::attempt_dirs::AttemptDirs;
 
+/// When a file beside a job directory reaches the disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Durability {
+    Now,
+    /// A prefetched task never starts after a reboot, and its end syncs the file system.
+    WithTask,
+}
+
+impl Durability {
+    pub(crate) fn sync(self, file: &File) -> io::Result<()> {
+        match self {
+            Durability::Now => file.sync_data(),
+            Durability::WithTask => Ok(()),
+        }
+    }
+}
+
 impl AttemptDirs {
     /// How many syncs of the local file system have failed. Errors of later writes are noticed
     /// even if the sync of another program reports them first.

@@ -19,6 +19,7 @@ use model::files::record::Origin;
 use safepath::{Credentials, PathError, Root, as_user};
 use sha2::{Digest, Sha256};
 
+use super::Durability;
 use super::attempt_dirs::AttemptDirs;
 use super::uploaded::{
     self, BLOCK_BYTES, COMPARED_BYTES_MAX, Key, Uploaded, all_below, key_of, write_keys,
@@ -42,22 +43,32 @@ pub(crate) struct Given {
 }
 
 impl AttemptDirs {
-    /// Records the files that a working directory has before its start. Blocks.
+    /// Records the files that a working directory has before its start. Returns the size of the
+    /// largest. Blocks.
     pub(crate) fn record_given(
+        &self,
+        dir: &AttemptDir,
+        ids: &Credentials,
+        durability: Durability,
+    ) -> Result<u64, PathError> {
+        let list = self.local_dir(dir.attempt).with_extension(EXTENSION);
+        let root = Root::open_uncovered(&dir.dir, ids.clone())?;
+        Given::record(&root, &list, durability)
+    }
+
+    /// Records those of these files that count as results all the same. Blocks.
+    pub(crate) fn record_passed(
         &self,
         dir: &AttemptDir,
         ids: &Credentials,
         origins: &[(PathBuf, Origin)],
     ) -> Result<(), PathError> {
-        let root = Root::open_uncovered(&dir.dir, ids.clone())?;
-        if !origins.is_empty() {
-            let list = self.local_dir(dir.attempt).with_extension(PASSED_EXTENSION);
-            record_passed(&root, origins, &list)?;
+        if origins.is_empty() {
+            return Ok(());
         }
-        Given::record(
-            &root,
-            &self.local_dir(dir.attempt).with_extension(EXTENSION),
-        )
+        let list = self.local_dir(dir.attempt).with_extension(PASSED_EXTENSION);
+        let root = Root::open_uncovered(&dir.dir, ids.clone())?;
+        record_passed(&root, origins, &list)
     }
 
     /// Records the uploads that were copied into a working directory. Blocks.
@@ -111,20 +122,28 @@ impl AttemptDirs {
 }
 
 impl Given {
-    /// Writes the list of the files in the working directory below `root`. Blocks.
-    pub(crate) fn record(root: &Root, list: &Path) -> Result<(), PathError> {
+    /// Writes the list of the files in the working directory below `root`. Returns the size of the
+    /// largest. Blocks.
+    pub(crate) fn record(
+        root: &Root,
+        list: &Path,
+        durability: Durability,
+    ) -> Result<u64, PathError> {
         let mut all = Vec::new();
+        let mut largest = 0;
         as_user(root.ids(), || {
             all_below(root, "work".as_ref(), |path, entry| {
                 if let Some(text) = &entry.target {
                     all.push(identity_of_link(path, text));
                 } else if let Ok(opened) = root.open_file(path) {
+                    largest = largest.max(opened.length);
                     all.extend(keys_of(path, &opened.file).map_err(PathError::Reader)?);
                 }
                 Ok(true)
             })
         })??;
-        write_keys(list, all).map_err(PathError::Reader)
+        write_keys(list, all, durability).map_err(PathError::Reader)?;
+        Ok(largest)
     }
 
     /// The files in such a list.
@@ -197,7 +216,7 @@ impl Given {
         }
         metadata.size() >= TRUSTED_CTIME_BYTES_MIN
             && self.was_copied(&with_ctime(identity, metadata))
-            || with_content(identity, file).is_ok_and(|key| self.was_copied(&key))
+            || with_content(identity, file, metadata.size()).is_ok_and(|key| self.was_copied(&key))
     }
 
     fn is_in_layer(
@@ -272,7 +291,7 @@ fn keys_of(path: &Path, file: &File) -> io::Result<[Key; 4]> {
         identity,
         with_detail(identity, &[]),
         with_ctime(identity, &metadata),
-        with_content(identity, file)?,
+        with_content(identity, file, metadata.size())?,
     ])
 }
 
@@ -283,18 +302,17 @@ fn with_ctime(identity: Key, file: &Metadata) -> Key {
 }
 
 /// A fast checksum suffices: a job that forges it only hides its own result.
-fn with_content(identity: Key, file: &File) -> io::Result<Key> {
+fn with_content(identity: Key, file: &File, size: u64) -> io::Result<Key> {
     let mut checksum = crc32fast::Hasher::new();
-    let mut block = vec![0; BLOCK_BYTES];
+    let mut block = vec![0; BLOCK_BYTES.min(size.try_into().unwrap_or(BLOCK_BYTES))];
     let mut offset = 0;
-    loop {
-        let count = file.read_at(&mut block, offset)?;
-        if count == 0 {
-            return Ok(with_detail(identity, &checksum.finalize().to_le_bytes()));
-        }
+    while offset < size
+        && let count @ 1.. = file.read_at(&mut block, offset)?
+    {
         checksum.update(&block[..count]);
         offset += count as u64;
     }
+    Ok(with_detail(identity, &checksum.finalize().to_le_bytes()))
 }
 
 fn with_detail(identity: Key, detail: &[u8]) -> Key {

@@ -31,6 +31,9 @@ pub(super) const DIRECTORY: &str = "inputs";
 /// The layers of results in one job directory. An overlay also has that and those of the uploads.
 pub(crate) const RESULT_LAYERS_MAX: usize = Overlay::DIRECTORIES_MAX - 2 - BASES_MAX;
 
+/// The entries of [`Layers::has_links`]. Beyond these, it begins anew.
+const REMEMBERED_MAX: usize = 1_024;
+
 /// The user and the group of the files of a probe: `nobody`.
 const PROBE_ID: u32 = 65_534;
 
@@ -40,6 +43,8 @@ pub(crate) struct Layers {
     attempts: PathBuf,
     /// Read while a link is created, and written while layers are found unused.
     linking: RwLock<()>,
+    /// Whether recent job directories may have links. Each stage of an attempt asks for these.
+    has_links: Mutex<HashMap<PathBuf, bool>>,
     /// The overlays through which the API changes files. A directory must not have two.
     writable: Mutex<HashMap<PathBuf, Weak<Overlay>>>,
     /// The layer and the place of each large result that was stored since the start, by its key.
@@ -74,6 +79,7 @@ impl Layers {
         Layers {
             attempts: attempts.into(),
             linking: RwLock::default(),
+            has_links: Mutex::default(),
             writable: Mutex::default(),
             results: Mutex::default(),
             may_link: AtomicBool::default(),
@@ -163,7 +169,9 @@ impl Layers {
         if self.follow(dir, link).is_ok_and(|layer| layer.is_spoilt()) {
             fs::remove_file(link.beside(dir))?;
         }
-        match symlink(name, link.beside(dir)) {
+        let created = symlink(name, link.beside(dir));
+        lock(&self.has_links).remove(dir);
+        match created {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
             Err(_) | Ok(()) => self.follow(dir, link),
         }
@@ -207,10 +215,27 @@ impl Layers {
     }
 
     fn follow(&self, dir: &Path, link: Link) -> io::Result<Layer> {
-        if !self.is_local(dir) {
+        if !self.is_local(dir) || !self.may_have_links(dir) {
             return Err(ErrorKind::NotFound.into());
         }
         Ok(Layer(self.attempts.join(fs::read_link(link.beside(dir))?)))
+    }
+
+    fn may_have_links(&self, dir: &Path) -> bool {
+        // The lock covers the lookup, so that no answer outlasts a new link.
+        let mut known = lock(&self.has_links);
+        if let Some(has_links) = known.get(dir) {
+            return *has_links;
+        }
+        let is_missing = |link: Link| {
+            fs::read_link(link.beside(dir)).is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        };
+        let has_links = !(is_missing(Link::Uploads) && is_missing(Link::Results(0)));
+        if known.len() == REMEMBERED_MAX {
+            known.clear();
+        }
+        known.insert(dir.into(), has_links);
+        has_links
     }
 
     fn result_layers(&self, dir: &Path) -> Vec<Layer> {

@@ -72,6 +72,10 @@ impl AttemptDirs {
         dir: &AttemptDir,
         ids: &Credentials,
     ) -> Result<BTreeSet<PathBuf>, PathError> {
+        let inputs = self.mounted(dir)?;
+        if inputs.is_empty() {
+            return Ok(BTreeSet::new());
+        }
         let work = Root::open(&dir.work(), ids.clone())?;
         let is_given = |path: &Path| {
             matches!(
@@ -79,7 +83,6 @@ impl AttemptDirs {
                 Err(PathError::OtherFileSystem(_) | PathError::Evicted(_))
             )
         };
-        let inputs = self.mounted(dir)?;
         as_user(ids, || {
             inputs
                 .iter()
@@ -133,7 +136,7 @@ impl AttemptDirs {
         }
         // The job may have renamed the folders above them.
         let known = BTreeSet::from_iter(inputs.iter().map(|input| input.summary.checksum));
-        let work = Root::open(&dir.work(), ids.clone())?.subtree("".as_ref())?;
+        let work = Root::open(&dir.work(), ids.clone())?.across_mounts();
         Ok(work.mount_points()?.into_iter().find(|path| {
             // Opening a file makes NFS ask its server for the attributes.
             let _ = work.open_file(path);

@@ -114,7 +114,9 @@ impl PublishedFiles {
                 return Ok(content.modified_ms);
             }
             PublishedKind::Directory => {
-                self.root.list(in_folder(path), None, 1).map_err(refused)?;
+                self.root
+                    .check_directory(in_folder(path))
+                    .map_err(refused)?;
             }
             PublishedKind::Link(text) => {
                 let found = self.root.metadata(in_folder(path)).map_err(refused)?;
@@ -268,8 +270,10 @@ pub(crate) fn summary_of(entries: &[PublishedEntry], top: &Path) -> TreeSummary 
 /// Reads the beginning of a file as its user.
 pub(crate) fn read_start(root: &Root, path: &str, bytes: u32) -> Result<Vec<u8>, PathError> {
     as_user(root.ids(), || {
-        let mut content = Vec::new();
-        let mut start = root.open_file(path.as_ref())?.file.take(bytes.into());
+        let opened = root.open_file(path.as_ref())?;
+        let mut content =
+            Vec::with_capacity(opened.length.try_into().unwrap_or(bytes).min(bytes) as usize);
+        let mut start = opened.file.take(bytes.into());
         start.read_to_end(&mut content).map_err(PathError::Reader)?;
         Ok(content)
     })?

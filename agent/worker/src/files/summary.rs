@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use agent_core::attempt_dir::AttemptDir;
+use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::{Assignment, ExitReport};
 use model::jobs::spec::{Compat, Program};
 use nix::fcntl::OFlag;
@@ -78,16 +79,16 @@ pub(crate) async fn write_summary(
     let (attempt_dir, assignment, report) =
         (attempt_dir.clone(), assignment.clone(), report.clone());
     let attempt = attempt_dir.attempt;
-    let written = tokio::task::spawn_blocking(move || {
-        if attempt_dir.dir.exists() {
-            return write(&attempt_dir, &assignment, &report, &meta);
+    let written = runtime::blocking("write the summary", move || {
+        if !attempt_dir.dir.exists() {
+            return Ok(());
         }
-        Ok(())
+        write(&attempt_dir, &assignment, &report, &meta).map_err(|source| RuntimeError::Io {
+            path: attempt_dir.summary(),
+            source,
+        })
     });
-    let written = written
-        .await
-        .unwrap_or_else(|panic| Err(io::Error::other(panic)));
-    if let Err(error) = written {
+    if let Err(error) = written.await {
         tracing::warn!(%attempt, %error, "cannot write summary.json");
     }
 }
@@ -192,7 +193,7 @@ fn chown_log(path: &Path, meta: &AttemptMeta) -> io::Result<()> {
 
 /// Changes the owner if running as root. Otherwise jobs run as the same user as `goagent`.
 fn chown_if_root(file: &File, meta: &AttemptMeta) -> io::Result<()> {
-    if nix::unistd::geteuid().is_root() {
+    if runtime::is_root() {
         fchown(file, Some(meta.uid), Some(meta.gid))
     } else {
         Ok(())

@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 use safepath::{Entry, Kind, PathError, Root, as_user};
 use sha2::{Digest, Sha256};
 
+use super::Durability;
+
 /// The extension of the list beside a job directory, and its name in an input layer.
 pub(super) const EXTENSION: &str = "uploaded";
 /// Entries of a directory that one scan keeps.
@@ -63,7 +65,7 @@ impl Uploaded {
                 Ok(true)
             })
         })??;
-        write_keys(list, keys).map_err(PathError::Reader)
+        write_keys(list, keys, Durability::Now).map_err(PathError::Reader)
     }
 
     /// `None` for an attempt without uploads.
@@ -134,13 +136,17 @@ pub(crate) fn all_below(
     Ok(true)
 }
 
-/// Writes a sorted list durably.
-pub(super) fn write_keys(path: &Path, mut keys: Vec<Key>) -> io::Result<()> {
+/// Writes a sorted list.
+pub(super) fn write_keys(
+    path: &Path,
+    mut keys: Vec<Key>,
+    durability: Durability,
+) -> io::Result<()> {
     keys.sort_unstable();
     keys.dedup();
     let mut file = File::create(path)?;
     file.write_all(keys.as_flattened())?;
-    file.sync_data()
+    durability.sync(&file)
 }
 
 pub(super) fn key_of(digest: Sha256) -> Key {

@@ -12,6 +12,7 @@ use model::unit::Millis;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use transport::message::{Diagnostics, HeadAddr, NodeDisks};
 
+use super::file_limits::FileLimits;
 use super::free_space::FreeSpaceCache;
 use crate::lease::Lease;
 use crate::runner::Runner;
@@ -30,12 +31,6 @@ const LOGS_PER_USER_MAX: usize = 32;
 const USAGE_MAX: usize = 128;
 /// Maximum number of concurrent streams of usage samples of one user.
 const USAGE_PER_USER_MAX: usize = 16;
-/// Maximum number of concurrent file requests, each with a thread and a few frames of memory.
-const FILES_MAX: usize = 64;
-/// Maximum number of concurrent file requests for one user.
-const FILES_PER_USER_MAX: usize = 16;
-/// Maximum number of archives of one user that are packed concurrently. Each can use a CPU.
-const ARCHIVES_PER_USER_MAX: usize = 2;
 /// Maximum number of job sessions, each with a few descriptors and frames.
 const JOB_SESSIONS_MAX: usize = 512;
 /// Maximum number of job sessions of one user.
@@ -69,8 +64,7 @@ pub struct HeadClient {
     pub(super) secrets: Arc<SecretsClient>,
     pub(super) logs: ConcurrencyLimit,
     pub(super) usage_streams: ConcurrencyLimit,
-    pub(super) files: ConcurrencyLimit,
-    pub(super) archives: ConcurrencyLimit,
+    pub(super) files: FileLimits,
     pub(super) job_sessions: ConcurrencyLimit,
     pub(super) free_space: FreeSpaceCache,
     pub(super) disks: watch::Sender<NodeDisks>,
@@ -136,8 +130,7 @@ impl HeadClient {
             secrets: config.secrets,
             logs: ConcurrencyLimit::new("log streams", LOGS_MAX, LOGS_PER_USER_MAX),
             usage_streams: ConcurrencyLimit::new("usage streams", USAGE_MAX, USAGE_PER_USER_MAX),
-            files: ConcurrencyLimit::new("file requests", FILES_MAX, FILES_PER_USER_MAX),
-            archives: ConcurrencyLimit::new("archives", FILES_MAX, ARCHIVES_PER_USER_MAX),
+            files: FileLimits::default(),
             job_sessions: ConcurrencyLimit::new(
                 "sessions",
                 JOB_SESSIONS_MAX,

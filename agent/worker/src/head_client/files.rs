@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use agent_core::attempt_dir::AttemptDir;
-use agent_core::limit::ConcurrencyLimit;
+use agent_core::limit::Permit;
 use model::FencingToken;
 use model::files::record::log_name;
 use model::jobs::assignment::AttemptRef;
@@ -32,6 +32,7 @@ use transport::message::{
 use transport::{Stream, TransportError};
 
 use super::client::HeadClient;
+use super::file_limits::Storage;
 use crate::runner::Runner;
 use error::FileErrorResponse;
 use target::{FileTarget, blocking, open, parse_path};
@@ -45,7 +46,7 @@ pub(super) async fn serve(
     request: FilesRequest,
     stream: &mut Stream,
 ) -> Result<(), TransportError> {
-    let permit = match concurrency_limit(client, &request.operation).acquire(&request.requester) {
+    let permit = match acquire(client, &request) {
         Ok(permit) => permit,
         Err(message) => {
             let code = FileError::Retry;
@@ -179,15 +180,18 @@ fn unsupported() -> FileErrorResponse {
     }
 }
 
-fn concurrency_limit<'a>(
-    client: &'a HeadClient,
-    operation: &FileOperation,
-) -> &'a ConcurrencyLimit {
-    if matches!(operation, FileOperation::Archive(_)) {
-        &client.archives
-    } else {
-        &client.files
-    }
+fn acquire(client: &HeadClient, request: &FilesRequest) -> Result<Permit, String> {
+    let storage = match &request.root {
+        FileRoot::Attempt | FileRoot::Shared(_) => Storage::JobDirectories,
+        FileRoot::Volume { host_path, .. } | FileRoot::Published { host_path, .. } => {
+            let watcher = client.runner.options().watcher.as_ref();
+            Storage::Volume(watcher.and_then(|watcher| watcher.volume_at(host_path)))
+        }
+    };
+    let is_archive = matches!(request.operation, FileOperation::Archive(_));
+    client
+        .files
+        .acquire(storage, is_archive, &request.requester)
 }
 
 fn list(

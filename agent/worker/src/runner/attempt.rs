@@ -233,6 +233,14 @@ impl AttemptRunner {
                 .is_local(&self.attempt_dir.dir)
     }
 
+    /// Runs a small step in the job directory. A short task needs no other thread for it.
+    async fn in_directory<T>(&self, step: impl Future<Output = T>) -> T {
+        if self.is_local(&Action::Create) {
+            return runtime::in_place(step).await;
+        }
+        step.await
+    }
+
     async fn run_local_actions(&mut self, mut action: Action) -> Result<Action, StateDbError> {
         while action == Action::Inspect || self.is_local(&action) {
             action = self.run_action(action).await?;

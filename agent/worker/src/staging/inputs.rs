@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use model::files::fingerprint::InputsDigest;
 use model::files::staging::{Input, Location, S3Object, VolumePath};
-use safepath::CopyOptions;
+use safepath::{CopyOptions, Root, as_user};
 use sha2::{Digest, Sha256};
 use transport::message::SecretFile;
 
@@ -56,26 +56,26 @@ impl Transfer {
     fn copy_from_volume(
         &self,
         source: VolumePath<'_>,
-        to: &Path,
+        (work, to): (&Root, &Path),
         read: &mut InputsDigest,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), TransferError> {
         let volume = self.volume(source.volume, false)?;
-        let work = self.work()?;
         let mut copy = || work.copy_from_volume(&volume, Path::new(source.path), to, options);
         if self.is_written(source) {
             return copy().map_err(describe);
         }
-        let digest = if self.assignment.spec.attachments().lineage().step.is_some() {
-            copy().map_err(describe)?;
-            self.examine_as_planned(&volume, source)?.digest()
-        } else {
+        let digest = as_user(&self.ids, || {
+            if self.assignment.spec.attachments().lineage().step.is_some() {
+                copy().map_err(describe)?;
+                return Ok(self.examine_as_planned(&volume, source)?.digest());
+            }
             // A change during the copy then shows as a difference. The copy has the better errors.
             let before = as_planned::examine(&volume, source);
             copy().map_err(describe)?;
-            before.map(|sum| sum.digest()).unwrap_or_default()
-        };
-        *read = read.then(digest);
+            Ok::<_, TransferError>(before.map(|sum| sum.digest()).unwrap_or_default())
+        });
+        *read = read.then(digest.map_err(describe)??);
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl Transfer {
         let source = Location::parse(&input.source)?;
         match source {
             Location::Volume(found) => {
-                self.copy_from_volume(found, to, read, options)?;
+                self.copy_from_volume(found, (&work, to), read, options)?;
                 // The source could change after a check, but the copy cannot.
                 if input.only_file {
                     work.open_file(to).map_err(describe)?;

@@ -119,7 +119,7 @@ impl Transfer {
         work: impl FnOnce(&OwnOutputs<'_>) -> Result<T, TransferError>,
     ) -> Result<T, TransferError> {
         let job = Root::open(&self.attempt_dir.dir, self.ids.clone())
-            .and_then(|job| job.subtree("".as_ref()))
+            .map(Root::across_mounts)
             .map_err(describe)?;
         let names_of_work = runtime::names_of_work_dir(&self.attempt_dir.work());
         let links = Links::new(&job, &names_of_work);

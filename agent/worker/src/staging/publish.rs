@@ -6,10 +6,9 @@
 mod fetched;
 mod hashing;
 mod receipt;
+mod record;
 mod tree;
 
-use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -19,15 +18,17 @@ use model::files::kept::WHOLE_DIRECTORY;
 use model::files::published::{KeepOn, Publication, PublishedKind, task_folder};
 use model::{FencingToken, row};
 use safepath::limits::SCAN_MAX;
-use safepath::{CopyOptions, Entry, PathError, PendingSyncs, Root, as_user};
-use serde::{Deserialize, Serialize};
+use safepath::{CopyOptions, Entry, NewFolder, PathError, PendingSyncs, Root, as_user};
 
-use self::fetched::{Fetched, large_files};
+use self::fetched::large_files;
+use self::record::{Record, RecordFile};
 use self::tree::Source;
 use super::{TRANSFER_TIMEOUT, Transfer, TransferError, describe};
+use crate::files::Durability;
 use crate::files::attempt_dirs::AttemptDirs;
+use crate::files::given::Given;
+use crate::files::layers::View;
 use crate::files::published::{EXTENSION, LIST_PATH, PublishedFiles, path_of, read_start};
-use crate::files::write_durably;
 use crate::uploads::UploadCache;
 
 /// Has the list, the receipt and the name of the writer.
@@ -39,33 +40,39 @@ const DISCARDED_SUFFIX: &str = ".discarded";
 /// An unfinished folder of this age has no writer any more.
 const ABANDONED_AGE: Duration = TRANSFER_TIMEOUT.saturating_mul(4);
 
-/// What a node knows of the folder of an attempt. With it, publishing needs no head.
-#[derive(Serialize, Deserialize)]
-struct Record {
-    /// See [`Publication::label`].
-    label: String,
-    sample: String,
-    /// Its values in the columns that its inputs name.
-    row: BTreeMap<String, String>,
-    /// Those of its environment.
-    packages: Vec<String>,
-    fetched: Vec<Fetched>,
-    /// Set before the folder gets its final name.
-    written: Option<Publication>,
+/// What only the daemon can open on the node. A stage then runs as the user from start to end.
+struct OnNode<'a> {
+    file: RecordFile,
+    /// Set to publish: the results, and the digest of their image.
+    source: Option<(Source, &'a str)>,
+    /// Set to free the node: the job directory, and its inputs if some are to be freed too.
+    local_copy: Option<(View, Given)>,
 }
 
 /// The folders of one task.
 struct TaskFolders<'a> {
     transfer: &'a Transfer,
-    storage: &'a AttemptDirs,
+    node: OnNode<'a>,
     keep_on: &'a KeepOn,
     volume: Root,
     /// The folder that the user has named.
     root: Root,
-    record: Record,
     /// Precedes the fencing token in the name of each attempt.
     prefix: String,
-    image_digest: &'a str,
+    /// The unfinished folders of the user, if they have just been listed.
+    listed: Option<Vec<Entry>>,
+    /// The final folder, once it is verified.
+    verified: Option<PublishedFiles>,
+}
+
+impl OnNode<'_> {
+    fn with_record(file: RecordFile) -> Self {
+        OnNode {
+            file,
+            source: None,
+            local_copy: None,
+        }
+    }
 }
 
 impl Transfer {
@@ -78,12 +85,9 @@ impl Transfer {
         let given = self.assignment.spec.attachments();
         let entry = self.own_entry(cache)?;
         let mut record = Record {
-            label: String::new(),
             sample: row::sample(&given.columns, &entry).into(),
             row: receipt::named_values(&self.assignment.spec, &entry),
-            packages: Vec::new(),
-            fetched: Vec::new(),
-            written: None,
+            ..Record::default()
         };
         if self.assignment.array.is_some() {
             let with_index = || row::label(self.assignment.attempt.task.index, &record.sample);
@@ -95,41 +99,33 @@ impl Transfer {
         {
             record.packages = built.installed.packages.lines().map(String::from).collect();
         }
-        self.save_record(storage, &record).map_err(describe)?;
-        self.with_folders(storage, "", |folders, own| {
-            as_user(&self.ids, || {
-                let now = folders.probe()?;
-                folders.remove_abandoned(now);
-                publishing::prepare(folders, own)
-            })?
+        let file = RecordFile::create(&self.record_path(storage), record, self.durability);
+        let file = file.map_err(PathError::Reader).map_err(describe)?;
+        self.with_folders(Ok(OnNode::with_record(file)), |folders, own| {
+            let now = folders.probe()?;
+            folders.remove_abandoned(now);
+            publishing::prepare(folders, own)
         })
     }
 
-    /// Notes the inputs that were fetched to these paths, if the attempt publishes. They then count
+    /// Notes the inputs that an attempt which publishes has fetched to these paths. They then count
     /// as given, so that no answer depends on whether their copies are gone already.
     pub(super) fn record_fetched(
         &self,
         storage: &AttemptDirs,
         paths: &[String],
     ) -> Result<(), TransferError> {
-        if self.assignment.spec.keep_on().is_none() || paths.is_empty() {
+        let largest = storage.record_given(&self.attempt_dir, &self.ids, self.durability);
+        if largest.map_err(describe)? < fetched::BYTES_MIN {
             return Ok(());
         }
-        storage
-            .record_given(&self.attempt_dir, &self.ids, &[])
-            .map_err(describe)?;
         let work = self.work()?;
+        let mut file = self.open_record(storage).map_err(describe)?;
         // What cannot be listed only stays longer.
         let large = |path: &String| large_files(&work, path.as_ref()).unwrap_or_default();
-        let fetched = Vec::from_iter(paths.iter().flat_map(large));
-        if fetched.is_empty() {
-            return Ok(());
-        }
-        let record = Record {
-            fetched,
-            ..self.load_record(storage).map_err(describe)?
-        };
-        self.save_record(storage, &record).map_err(describe)
+        file.record.fetched = paths.iter().flat_map(large).collect();
+        let saved = file.save(self.durability);
+        saved.map_err(PathError::Reader).map_err(describe)
     }
 
     /// See [`publishing::publish`].
@@ -138,7 +134,13 @@ impl Transfer {
         storage: &AttemptDirs,
         image_digest: &str,
     ) -> Result<Publication, TransferError> {
-        self.with_folders(storage, image_digest, publishing::publish)
+        let node = self.open_record(storage).and_then(|file| {
+            Ok(OnNode {
+                source: Some((Source::open(storage, self)?, image_digest)),
+                ..OnNode::with_record(file)
+            })
+        });
+        self.with_folders(node, publishing::publish)
     }
 
     /// See [`publishing::settle`].
@@ -147,51 +149,64 @@ impl Transfer {
         storage: &AttemptDirs,
         is_accepted: bool,
     ) -> Result<(), TransferError> {
-        self.with_folders(storage, "", |folders, own| {
+        let node = self.open_record(storage).and_then(|file| {
+            let mut node = OnNode::with_record(file);
+            if is_accepted {
+                let dir = &self.attempt_dir;
+                let mut given = Given::default();
+                if !node.file.record.fetched.is_empty() {
+                    given = storage.given(dir.attempt, &self.ids)?;
+                }
+                let job = storage.layers.open(&dir.dir, self.ids.clone(), true)?;
+                node.local_copy = Some((job, given));
+            }
+            Ok(node)
+        });
+        self.with_folders(node, |folders, own| {
             publishing::settle(folders, own, is_accepted)
         })
     }
 
-    fn with_folders<'a, T>(
+    /// Runs `work` as the user.
+    fn with_folders<'a, T: Send>(
         &'a self,
-        storage: &'a AttemptDirs,
-        image_digest: &'a str,
-        work: impl FnOnce(&mut TaskFolders<'a>, FencingToken) -> Result<T, PathError>,
+        node: Result<OnNode<'a>, PathError>,
+        work: impl FnOnce(&mut TaskFolders<'a>, FencingToken) -> Result<T, PathError> + Send,
     ) -> Result<T, TransferError> {
         let keep_on = self
             .assignment
             .spec
             .keep_on()
             .ok_or("the job names no volume")?;
-        let failed = |error| {
+        let volume = self.volume(&keep_on.volume, true)?;
+        let submitted_at = self.access()?.submitted_at.unwrap_or_default();
+        let done = as_user(&self.ids, || {
+            let folder = Path::new(&keep_on.folder);
+            self.durably(|options| {
+                // Other members keep results there too. Those of this job stay closed to them.
+                options.opens_to_group = true;
+                volume.create_directories(folder, options)
+            })?;
+            let mut folders = TaskFolders {
+                transfer: self,
+                keep_on,
+                root: volume.subtree(folder)?,
+                volume,
+                node: node?,
+                prefix: format!("{}-{}-", self.assignment.attempt.task, submitted_at.0),
+                listed: None,
+                verified: None,
+            };
+            work(&mut folders, self.assignment.fencing_token)
+        });
+        done.flatten().map_err(|error| {
             let cause = describe(error);
             let place = keep_on.destination();
             TransferError {
                 message: format!("cannot keep results in {place:.200}: {}", cause.message),
                 ..cause
             }
-        };
-        let record = self.load_record(storage);
-        let volume = self.volume(&keep_on.volume, true)?;
-        let folder = Path::new(&keep_on.folder);
-        self.durably(|options| {
-            // Other members keep results there too. Those of this job stay closed to them.
-            options.opens_to_group = true;
-            volume.create_directories(folder, options)
         })
-        .map_err(failed)?;
-        let submitted_at = self.access()?.submitted_at.unwrap_or_default();
-        let mut folders = TaskFolders {
-            transfer: self,
-            storage,
-            keep_on,
-            root: volume.subtree(folder).map_err(failed)?,
-            volume,
-            record: record.map_err(failed)?,
-            prefix: format!("{}-{}-", self.assignment.attempt.task, submitted_at.0),
-            image_digest,
-        };
-        work(&mut folders, self.assignment.fencing_token).map_err(failed)
     }
 
     fn record_path(&self, storage: &AttemptDirs) -> PathBuf {
@@ -200,15 +215,8 @@ impl Transfer {
             .with_extension(EXTENSION)
     }
 
-    fn load_record(&self, storage: &AttemptDirs) -> Result<Record, PathError> {
-        fs::read(self.record_path(storage))
-            .and_then(|json| Ok(serde_json::from_slice(&json)?))
-            .map_err(PathError::Reader)
-    }
-
-    fn save_record(&self, storage: &AttemptDirs, record: &Record) -> Result<(), PathError> {
-        let json = serde_json::to_vec(record).map_err(|error| PathError::Reader(error.into()))?;
-        write_durably(&self.record_path(storage), &json).map_err(PathError::Reader)
+    fn open_record(&self, storage: &AttemptDirs) -> Result<RecordFile, PathError> {
+        RecordFile::open(&self.record_path(storage)).map_err(PathError::Reader)
     }
 
     /// Runs a copy that is synced, has no limit of size, and ends with the transfer.
@@ -224,10 +232,14 @@ impl Transfer {
 }
 
 impl TaskFolders<'_> {
+    fn record(&self) -> &Record {
+        &self.node.file.record
+    }
+
     fn path(&self, folder: Folder) -> PathBuf {
         let job = self.transfer.assignment.attempt.task.job;
         match folder {
-            Folder::Final => task_folder(job, &self.record.label).into(),
+            Folder::Final => task_folder(job, &self.record().label).into(),
             Folder::Partial(attempt) => self.unfinished_dir().join(self.name(attempt)),
             Folder::Discarded(attempt) => self
                 .unfinished_dir()
@@ -255,28 +267,22 @@ impl TaskFolders<'_> {
     /// Writes and removes a file. Returns the time of the file server.
     fn probe(&self) -> Result<SystemTime, PathError> {
         let own = self.name(self.transfer.assignment.fencing_token);
-        let path = PathBuf::from(format!(".go-probe-{own}"));
-        let write = |options: &mut CopyOptions<'_>| {
-            self.root.copy_stream(own.as_bytes(), None, &path, options)
-        };
-        match self.transfer.durably(write) {
+        match self.root.try_writing(&format!(".go-probe-{own}")) {
             Err(PathError::Denied(..)) => {
                 let uid = self.transfer.ids.uid();
-                return Err(failure(format!(
+                Err(failure(format!(
                     "user ID {uid} may not write there; name another folder"
-                )));
+                )))
             }
-            written => written?,
+            written => written,
         }
-        let now = self.root.metadata(&path)?.modified;
-        self.root.remove(&path)?;
-        Ok(now)
     }
 
     /// Removes the unfinished folders of nodes that have never returned. Another task tries again
     /// after an error.
-    fn remove_abandoned(&self, now: SystemTime) {
-        for entry in self.all_unfinished().unwrap_or_default() {
+    fn remove_abandoned(&mut self, now: SystemTime) {
+        self.listed = self.all_unfinished().ok();
+        for entry in self.listed.iter().flatten() {
             if now
                 .duration_since(entry.modified)
                 .is_ok_and(|age| age > ABANDONED_AGE)
@@ -290,7 +296,7 @@ impl TaskFolders<'_> {
     }
 
     fn all_unfinished(&self) -> Result<Vec<Entry>, PathError> {
-        let Some(dir) = if_present(self.root.subtree(&self.unfinished_dir()))? else {
+        let Some(dir) = self.root.find_subtree(&self.unfinished_dir())? else {
             return Ok(Vec::new());
         };
         Ok(dir.list_many("".as_ref(), None, SCAN_MAX)?.entries)
@@ -302,12 +308,8 @@ impl TaskFolders<'_> {
     }
 
     /// Copies the results with their receipt and their list.
-    fn fill(
-        &self,
-        source: &Source,
-        path: &Path,
-        options: &mut CopyOptions<'_>,
-    ) -> Result<Publication, PathError> {
+    fn fill(&self, path: &Path, options: &mut CopyOptions<'_>) -> Result<Publication, PathError> {
+        let (source, image_digest) = self.node.source.as_ref().ok_or_else(not_opened)?;
         // Nobody reads the folder yet, so all syncs can wait for its end.
         options.is_durable = false;
         let mut syncs = PendingSyncs::default();
@@ -317,39 +319,30 @@ impl TaskFolders<'_> {
         let new = PathBuf::from(format!(".go-new-{own}"));
         self.root.create_directories(&new, options)?;
         self.root.rename_directory(&new, path, options)?;
-        let target = self.root.subtree(path)?;
+        let target = NewFolder::open(&self.root, path)?;
         let tree = source.copy(&self.keep_on.paths, &target, options, &mut syncs)?;
         let assignment = &self.transfer.assignment;
         let list = model::format::encode(&tree.entries);
-        let receipt = receipt::write(assignment, &self.record, self.image_digest, &tree.entries);
+        let receipt = receipt::write(assignment, self.record(), image_digest, &tree.entries);
         // They must not tell anybody of a file that is closed to them.
-        let attributes = (0o600 | tree.readers, SystemTime::now());
-        for (name, content) in [
+        let mode = 0o600 | tree.readers;
+        let own_folder = target.provide_folder(OWN_FOLDER.as_ref())?;
+        for (path, content) in [
             (LIST_PATH, &list[..]),
             (receipt::PATH, receipt.as_bytes()),
             (WRITER_PATH, own.as_bytes()),
         ] {
-            target.create_unsynced_file(name.as_ref(), content, attributes, options, &mut syncs)?;
+            let name = Path::new(path).file_name().unwrap_or_default();
+            own_folder.create_file(name, (content, mode), options, &mut syncs)?;
         }
-        syncs.add_directory(&target, OWN_FOLDER.as_ref())?;
-        syncs.add_directory(&target, "".as_ref())?;
+        own_folder.finish(None, &mut syncs)?;
+        target.finish(None, &mut syncs)?;
         syncs.finish()?;
         Ok(Publication {
-            label: self.record.label.clone(),
+            label: self.record().label.clone(),
             list: blobs::blob_of(&list),
             amount: tree.amount,
         })
-    }
-
-    fn open_final(&self) -> Result<(&Publication, PublishedFiles), PathError> {
-        let written = self
-            .record
-            .written
-            .as_ref()
-            .ok_or_else(|| self.occupied())?;
-        let job = self.transfer.assignment.attempt.task.job;
-        let files = PublishedFiles::open(&self.volume, &self.keep_on.folder_of(job, written))?;
-        Ok((written, files))
     }
 }
 
@@ -357,7 +350,7 @@ impl Destination for TaskFolders<'_> {
     type Error = PathError;
 
     fn occupant(&mut self) -> Result<Occupant, PathError> {
-        let Some(folder) = if_present(self.root.subtree(&self.path(Folder::Final)))? else {
+        let Some(folder) = self.root.find_subtree(&self.path(Folder::Final))? else {
             return Ok(Occupant::Nobody);
         };
         let writer = if_present(read_start(&folder, WRITER_PATH, WRITER_BYTES_MAX))?;
@@ -374,18 +367,16 @@ impl Destination for TaskFolders<'_> {
     }
 
     fn unfinished(&mut self) -> Result<Vec<FencingToken>, PathError> {
+        let listed = self.listed.take();
+        let listed = listed.map_or_else(|| self.all_unfinished(), Ok)?;
         let attempt_of = |entry: &Entry| {
             self.attempt_in(entry.name.to_str()?.trim_end_matches(DISCARDED_SUFFIX))
         };
-        Ok(self
-            .all_unfinished()?
-            .iter()
-            .filter_map(attempt_of)
-            .collect())
+        Ok(listed.iter().filter_map(attempt_of).collect())
     }
 
     fn exists(&mut self, folder: Folder) -> Result<bool, PathError> {
-        Ok(if_present(self.root.subtree(&self.path(folder)))?.is_some())
+        Ok(self.root.find_subtree(&self.path(folder))?.is_some())
     }
 
     fn rename(&mut self, from: Folder, to: Folder) -> Result<(), PathError> {
@@ -397,26 +388,26 @@ impl Destination for TaskFolders<'_> {
     }
 
     fn write(&mut self, folder: Folder) -> Result<(), PathError> {
-        let transfer = self.transfer;
-        let source = Source::open(self.storage, transfer)?;
-        let fill = || transfer.durably(|options| self.fill(&source, &self.path(folder), options));
-        self.record.written = Some(as_user(&transfer.ids, fill)??);
-        transfer.save_record(self.storage, &self.record)
+        let path = self.path(folder);
+        let written = self.transfer.durably(|options| self.fill(&path, options))?;
+        let file = &mut self.node.file;
+        file.record.written = Some(written);
+        file.save(Durability::Now).map_err(PathError::Reader)
     }
 
     fn verify(&mut self) -> Result<Publication, PathError> {
-        let (written, files) = self.open_final()?;
+        let written = self.record().written.clone();
+        let written = written.ok_or_else(|| self.occupied())?;
+        let job = self.transfer.assignment.attempt.task.job;
+        let files = PublishedFiles::open(&self.volume, &self.keep_on.folder_of(job, &written))?;
         files.check_below("".as_ref())?;
-        Ok(written.clone())
+        self.verified = Some(files);
+        Ok(written)
     }
 
     fn free_node(&mut self) -> Result<(), PathError> {
-        let (_, files) = self.open_final()?;
-        let ids = &self.transfer.ids;
-        let job = self
-            .storage
-            .layers
-            .open(&self.transfer.attempt_dir.dir, ids.clone(), true)?;
+        let opened = self.verified.as_ref().zip(self.node.local_copy.as_ref());
+        let (files, (job, given)) = opened.ok_or_else(not_opened)?;
         let work = Path::new("work");
         let mut paths = Vec::from_iter(self.keep_on.paths.iter().map(|path| work.join(path)));
         if self.keep_on.covers(WHOLE_DIRECTORY) {
@@ -433,9 +424,8 @@ impl Destination for TaskFolders<'_> {
         for path in paths {
             first_error = first_error.and(if_present(job.root.remove_read_only(&path)).map(drop));
         }
-        let given = self.storage.given(self.transfer.assignment.attempt, ids)?;
-        for input in &self.record.fetched {
-            first_error = first_error.and(input.evict(&job.root, &given));
+        for input in &self.record().fetched {
+            first_error = first_error.and(input.evict(&job.root, given));
         }
         first_error
     }
@@ -450,4 +440,8 @@ fn if_present<T>(result: Result<T, PathError>) -> Result<Option<T>, PathError> {
 
 fn failure(message: String) -> PathError {
     PathError::Reader(std::io::Error::other(message))
+}
+
+fn not_opened() -> PathError {
+    failure("the results are not open on the node".into())
 }

@@ -17,7 +17,7 @@ use model::files::lineage::{ResultInput, ResultSelection};
 use model::files::record::Origin;
 use model::{AttemptId, FencingToken};
 use runtime::attempt_meta::AttemptMeta;
-use safepath::{CopyOptions, PathError, Root};
+use safepath::{CopyOptions, PathError, Root, as_user};
 use transport::message::CallRequest;
 
 use self::listed::List;
@@ -287,9 +287,15 @@ impl Fetch<'_> {
         match places.is_free(&place) {
             Ok(true) => {
                 let job = Root::open(&self.transfer.attempt_dir.dir, self.transfer.ids.clone())?;
-                let top = place.top.clone();
-                places.take(place, &job);
-                clear(&job, &top).map(Ok)
+                as_user(job.ids(), || {
+                    if job.lacks(&Path::new("work").join(&place.top)) {
+                        places.take_empty(place);
+                        return Ok(Ok(()));
+                    }
+                    let top = place.top.clone();
+                    places.take(place, &job);
+                    clear(&job, &top).map(Ok)
+                })?
             }
             Ok(false) => Ok(Ok(())),
             Err(reason) => Ok(Err(reason)),

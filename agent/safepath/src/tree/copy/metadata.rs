@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, Stat, StatxFlags, fstat, fstatfs, readlinkat, statx};
+use rustix::fs::{AtFlags, Stat, Statx, StatxFlags, fstat, fstatfs, readlinkat, statx};
 use rustix::io::Errno;
 
 use super::{MOUNT_CROSSING, Method, error_of};
@@ -15,7 +15,7 @@ use crate::error::PathError;
 use crate::kind::Kind;
 use crate::name::{RelativePath, truncated};
 use crate::openat::{
-    O_PATH_FLAGS, READ_DIR_FLAGS, link_error, open_beneath, open_with_error, reopen,
+    DirFd, O_PATH_FLAGS, READ_DIR_FLAGS, link_error, open_beneath, open_with_error, reopen,
 };
 use crate::tree::Root;
 use crate::tree::read::READ_FLAGS;
@@ -139,7 +139,7 @@ impl Survey<'_> {
         }
         let entries = open_beneath(top.fd.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING);
         let entries = entries.map_err(error_of("list", from.bytes()))?;
-        let walked = walk(entries, &mut |event| match event {
+        walk(entries, &mut |event| match event {
             _ if Method::CopyComplete.leaves_out(event) => Ok(()),
             WalkEvent::Entry(entry) => visitor(&self.metadata(entry)?),
             WalkEvent::Skipped(path, reason) => Err(PathError::System {
@@ -147,8 +147,7 @@ impl Survey<'_> {
                 path: truncated(path),
                 source: std::io::Error::other(reason),
             }),
-        });
-        walked.map(drop)
+        })
     }
 
     fn metadata<'a>(&mut self, entry: &'a WalkEntry<'_>) -> Result<Metadata<'a>, PathError> {
@@ -205,8 +204,10 @@ impl Metadata<'_> {
 pub(super) fn refresh_folders<'p>(root: &Root, paths: impl Iterator<Item = &'p Path>) -> i64 {
     let folders = BTreeSet::from_iter(paths.flat_map(|path| path.ancestors().skip(1)));
     let changed_at = |folder| {
-        let stat = current_stat(open_folder(root, folder)?.as_fd());
-        Some(change_time(&stat.ok()?))
+        let changed = ask_server(open_folder(root, folder)?.as_fd())
+            .ok()?
+            .stx_ctime;
+        Some(nanoseconds(changed.tv_sec, changed.tv_nsec.into()))
     };
     folders
         .into_iter()
@@ -215,15 +216,23 @@ pub(super) fn refresh_folders<'p>(root: &Root, paths: impl Iterator<Item = &'p P
         .unwrap_or(0)
 }
 
-fn open_folder(root: &Root, folder: &Path) -> Option<OwnedFd> {
+fn open_folder<'a>(root: &'a Root, folder: &Path) -> Option<DirFd<'a>> {
     let folder = RelativePath::parse(folder.as_os_str().as_bytes()).ok()?;
-    open_with_error(root.fd(), folder, O_PATH_FLAGS, MOUNT_CROSSING).ok()
+    if folder.bytes().is_empty() {
+        return Some(DirFd::Borrowed(root.fd()));
+    }
+    let opened = open_beneath(root.fd(), folder.bytes(), O_PATH_FLAGS, MOUNT_CROSSING);
+    opened.ok().map(DirFd::Owned)
 }
 
 /// Asks the file server, if there is one.
-fn current_stat(fd: BorrowedFd<'_>) -> Result<Stat, Errno> {
+fn ask_server(fd: BorrowedFd<'_>) -> Result<Statx, Errno> {
     let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
-    statx(fd, "", flags, StatxFlags::BASIC_STATS)?;
+    statx(fd, "", flags, StatxFlags::BASIC_STATS)
+}
+
+fn current_stat(fd: BorrowedFd<'_>) -> Result<Stat, Errno> {
+    ask_server(fd)?;
     fstat(fd)
 }
 
@@ -236,6 +245,10 @@ fn has_stamps(file_system: Option<u32>) -> bool {
 }
 
 fn change_time(stat: &Stat) -> i64 {
-    let nanos = i128::from(stat.st_ctime) * 1_000_000_000 + i128::from(stat.st_ctime_nsec);
+    nanoseconds(stat.st_ctime, stat.st_ctime_nsec)
+}
+
+fn nanoseconds(seconds: i64, rest: u64) -> i64 {
+    let nanos = i128::from(seconds) * 1_000_000_000 + i128::from(rest);
     nanos.try_into().unwrap_or(i64::MAX)
 }

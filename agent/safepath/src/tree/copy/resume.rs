@@ -12,7 +12,10 @@ use checksum::SizeAndTime;
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, Stat, fstat, ftruncate, openat, statat, unlinkat};
 use tar::Header;
 
-use super::{CopyOptions, MOUNT_CROSSING, READ_FLAGS, Target, TemporaryName, allowed_by, error_of};
+use super::{
+    CREATE_FLAGS, CopyOptions, MOUNT_CROSSING, READ_FLAGS, Target, TemporaryName, allowed_by,
+    error_of,
+};
 use crate::entry::{modified, size};
 use crate::error::PathError;
 use crate::kind::Kind;
@@ -28,10 +31,6 @@ const PREFIX: &str = ".go-copy-";
 const SUFFIX: &str = ".part";
 /// NFS locks only files that are open for writing.
 const LOCK_FLAGS: OFlags = OFlags::WRONLY.union(OFlags::NONBLOCK);
-const CREATE_FLAGS: OFlags = OFlags::WRONLY
-    .union(OFlags::CREATE)
-    .union(OFlags::EXCL)
-    .union(OFlags::CLOEXEC);
 
 /// What to do with the content of an entry.
 pub(super) enum Resumption {
@@ -252,9 +251,10 @@ impl Target<'_> {
 
     /// A file server may map the user to another.
     fn owner_of_new_files(&self, options: &CopyOptions<'_>) -> Result<u32, PathError> {
-        let probe = TemporaryName::new(&self.dir, options.temporary_name);
-        let new = openat(&self.dir, probe.name, CREATE_FLAGS, Mode::empty()).and_then(fstat);
-        Ok(new.map_err(error_of("write", self.path.bytes()))?.st_uid)
+        let create = |name: &str| openat(&self.dir, name, CREATE_FLAGS, Mode::empty());
+        let created = TemporaryName::create(self, options.temporary_name, create);
+        let stat = created.and_then(|(_probe, file)| fstat(file));
+        Ok(stat.map_err(error_of("write", self.path.bytes()))?.st_uid)
     }
 
     fn changed(&self) -> PathError {

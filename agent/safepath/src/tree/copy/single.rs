@@ -9,21 +9,25 @@ use std::sync::OnceLock;
 use std::time::SystemTime;
 
 use rustix::fs::{
-    Access, AtFlags, Mode, StatVfsMountFlags, accessat, fstat, fstatvfs, mkdirat, renameat,
-    symlinkat,
+    Access, AtFlags, Mode, StatVfsMountFlags, accessat, fstat, fstatvfs, fsync, mkdirat, openat,
+    renameat, symlinkat,
 };
 use rustix::io::Errno;
 
 use super::attributes::{MODE_MASK, undo_umask_of_directory};
-use super::{CopyOptions, MOUNT_CROSSING, Method, Root, Target, error_of};
+use super::{
+    CREATE_FLAGS, CopyOptions, FILE_MODE, MOUNT_CROSSING, Method, Root, Target, TemporaryName,
+    error_of,
+};
+use crate::entry::modified;
 use crate::error::PathError;
 use crate::kind::Kind;
 use crate::name::RelativePath;
 use crate::openat::{
-    MountCrossing, O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, locate_error,
+    DirFd, MountCrossing, O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, locate_error,
     open_beneath, open_with_error,
 };
-use crate::tree::PendingSyncs;
+use crate::tree::sync::close;
 use crate::walk::WalkEntry;
 
 /// A directory in which a user cannot create anything.
@@ -44,27 +48,78 @@ impl Root {
     /// Errors of the path as in [`resolve`](crate::resolve()).
     pub fn subtree(&self, path: &Path) -> Result<Root, PathError> {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        let failed = |errno| locate_error(self.fd(), path, errno, MOUNT_CROSSING);
+        self.as_user(|| self.open_subtree(path).map_err(failed))
+    }
+
+    /// Like [`Root::subtree`]; `None` if it is missing.
+    ///
+    /// # Errors
+    /// As [`Root::subtree`].
+    pub fn find_subtree(&self, path: &Path) -> Result<Option<Root>, PathError> {
+        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        self.as_user(|| match self.open_subtree(path) {
+            Ok(tree) => Ok(Some(tree)),
+            Err(Errno::NOENT) => Ok(None),
+            Err(errno) => Err(locate_error(self.fd(), path, errno, MOUNT_CROSSING)),
+        })
+    }
+
+    /// The same tree, with paths that may lead into other file systems.
+    #[must_use]
+    pub fn across_mounts(self) -> Root {
+        Root {
+            crossing: MOUNT_CROSSING,
+            ..self
+        }
+    }
+
+    fn open_subtree(&self, path: RelativePath<'_>) -> Result<Root, Errno> {
         let flags = O_PATH_DIRECTORY_FLAGS;
-        let (dir, is_on_disk) = self.as_user(|| {
-            if self.is_on_disk() {
-                match open_with_error(self.fd(), path, flags, MountCrossing::OneMount) {
-                    Err(PathError::OtherFileSystem(_)) => {}
-                    opened => return Ok((opened?, OnceLock::from(true))),
+        let tree = |dir| Root::of(dir, self.ids.clone()).across_mounts();
+        if self.is_on_disk() {
+            match open_beneath(self.fd(), path.lookup(), flags, MountCrossing::OneMount) {
+                Err(Errno::XDEV) => {}
+                opened => {
+                    return Ok(Root {
+                        is_on_disk: OnceLock::from(true),
+                        ..tree(opened?)
+                    });
                 }
             }
-            let mut dir = open_with_error(self.fd(), RelativePath::TOP, flags, MOUNT_CROSSING)?;
-            for name in path.components() {
-                // Opening a directory makes NFS forget the names that another host has changed.
-                let _ = open_beneath(dir.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING);
-                dir = open_beneath(dir.as_fd(), name, flags, MOUNT_CROSSING)
-                    .map_err(|errno| locate_error(self.fd(), path, errno, MOUNT_CROSSING))?;
-            }
-            Ok((dir, OnceLock::new()))
-        })?;
-        Ok(Root {
-            crossing: MOUNT_CROSSING,
-            is_on_disk,
-            ..Root::of(dir, self.ids.clone())
+        }
+        let mut dir = open_beneath(self.fd(), b".", flags, MOUNT_CROSSING)?;
+        for name in path.components() {
+            // Opening a directory makes NFS forget the names that another host has changed.
+            let _ = open_beneath(dir.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING);
+            dir = open_beneath(dir.as_fd(), name, flags, MOUNT_CROSSING)?;
+        }
+        Ok(tree(dir))
+    }
+
+    /// Writes and syncs a file in this directory, and removes it again. Returns the time that the
+    /// file system has given it.
+    ///
+    /// # Errors
+    /// As [`Root::copy_stream`].
+    pub fn try_writing(&self, name: &str) -> Result<SystemTime, PathError> {
+        let path = RelativePath::parse(name.as_bytes())?;
+        self.as_user(|| {
+            let failed = error_of("write", path.bytes());
+            let target = Target {
+                dir: DirFd::Borrowed(self.fd()),
+                name: path.split()?.1,
+                path,
+                replaces: true,
+            };
+            let create = |name: &str| openat(&target.dir, name, CREATE_FLAGS, FILE_MODE.into());
+            let created = TemporaryName::create(&target, name, create);
+            let (_probe, file) = created.map_err(failed)?;
+            rustix::io::write(&file, name.as_bytes()).map_err(failed)?;
+            fsync(&file).map_err(failed)?;
+            let time = modified(&fstat(&file).map_err(failed)?);
+            close(file).map_err(failed)?;
+            Ok(time)
         })
     }
 
@@ -114,29 +169,7 @@ impl Root {
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         self.create(path, options, |target, options| {
-            target
-                .write_file(reader, Some(mode & MODE_MASK), Some(modified), options)
-                .map(drop)
-        })
-    }
-
-    /// Like [`Root::create_file`] with options that are not durable; `syncs` gets the open file.
-    /// It has its name before it is durable, so nobody may rely on its directory yet.
-    ///
-    /// # Errors
-    /// As [`Root::copy_stream`]; those of the earlier files in `syncs`.
-    pub fn create_unsynced_file(
-        &self,
-        path: &Path,
-        reader: impl Read + Send,
-        (mode, modified): (u32, SystemTime),
-        options: &mut CopyOptions<'_>,
-        syncs: &mut PendingSyncs,
-    ) -> Result<(), PathError> {
-        self.create(path, options, |target, options| {
-            let file =
-                target.write_file(reader, Some(mode & MODE_MASK), Some(modified), options)?;
-            syncs.add(file, Kind::File, target.path.bytes())
+            target.write_file(reader, Some(mode & MODE_MASK), Some(modified), options)
         })
     }
 
@@ -224,7 +257,7 @@ impl Root {
         self.subtree(from)?;
         let (parent, name) = RelativePath::parse(from.as_os_str().as_bytes())?.split()?;
         self.create(to, options, |target, options| {
-            let dir = open_with_error(self.fd(), parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
+            let dir = DirFd::find(self.fd(), parent, MOUNT_CROSSING)?;
             let failed = error_of("create the directory", target.path.bytes());
             renameat(&dir, name, &target.dir, target.name).map_err(failed)?;
             options.sync_directory(dir.as_fd(), parent.bytes())

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use super::{CopyOptions, ENTRY_BYTES, Target};
 use crate::error::PathError;
 use crate::name::RelativePath;
+use crate::openat::DirFd;
 use crate::overlap::{BATCH_FILES_MAX, overlap};
 
 /// A larger file is not held in memory.
@@ -56,7 +57,7 @@ impl SmallFiles {
         let results = overlap(&files, |thread, file| {
             let path = RelativePath::parse(&file.path)?;
             let target = Target {
-                dir: parent.try_clone().map_err(PathError::Reader)?,
+                dir: DirFd::Borrowed(parent.as_fd()),
                 name: path.split()?.1,
                 path,
                 replaces: true,
@@ -68,9 +69,7 @@ impl SmallFiles {
                 opens_to_group: false,
                 reserve: &mut |_| Ok(()),
             };
-            let written =
-                target.write_file(&file.content[..], Some(file.mode), file.modified, options);
-            written.map(drop)
+            target.write_file(&file.content[..], Some(file.mode), file.modified, options)
         });
         results.into_iter().collect::<Result<(), _>>()?;
         options.sync_directory(parent.as_fd(), &first.path)

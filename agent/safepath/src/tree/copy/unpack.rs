@@ -202,7 +202,7 @@ impl Root {
                     Some(resumption) => {
                         target.resume(resumption, content, mode, modified, options)?
                     }
-                    None => drop(target.write_file(content, Some(mode), modified, options)?),
+                    None => target.write_file(content, Some(mode), modified, options)?,
                 }
                 options.sync_directory(target.dir.as_fd(), path.bytes())
             }
@@ -211,9 +211,10 @@ impl Root {
                 let failed = error_of("write", path.bytes());
                 let link = entry.link_name_bytes().unwrap_or_default();
                 let target = Target::create_parents(self.fd(), path, options)?;
-                let temporary = TemporaryName::new(&target.dir, options.temporary_name);
-                symlinkat(&*link, &target.dir, temporary.name).map_err(failed)?;
-                target.take_name(temporary.name).map_err(failed)?;
+                let create = |name: &str| symlinkat(&*link, &target.dir, name);
+                TemporaryName::create(&target, options.temporary_name, create)
+                    .and_then(|(temporary, ())| temporary.rename(&target))
+                    .map_err(failed)?;
                 options.sync_directory(target.dir.as_fd(), path.bytes())
             }
             EntryType::XGlobalHeader => Ok(()),

@@ -8,6 +8,9 @@ use model::jobs::attempt::Outcome;
 
 use super::AttemptRunner;
 
+/// After inputs that take longer, the volumes are checked again.
+const RECENT_CHECK_MILLIS: u64 = 1_000;
+
 impl AttemptRunner {
     /// True if [`AttemptRunner::check_availability`] must precede an action.
     pub(super) fn needs_check(&self, action: &Action) -> bool {
@@ -20,6 +23,14 @@ impl AttemptRunner {
                 .spec
                 .volume_uses()
                 .any(|(_, is_transfer)| is_transfer);
+        }
+        // It was checked just before the inputs, and is again before each transfer.
+        if *action == Action::Create
+            && self.assignment.mounts.is_empty()
+            && self.inputs.is_some()
+            && self.input_millis() < RECENT_CHECK_MILLIS
+        {
+            return false;
         }
         let is_due = match matches!(action, Action::FetchInputs | Action::Create) {
             true => self.assignment.spec.volume_uses().next().is_some(),

@@ -2,6 +2,7 @@
 //! the directory and removes the container.
 
 use std::fs::File;
+use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
 
 use agent_core::clock;
@@ -16,6 +17,8 @@ use model::jobs::plan::{AttemptPlan, Reuse};
 use model::jobs::prefetch::SHORT_TASK;
 use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use super::AttemptRunner;
 use super::limits::exceeded_limit;
@@ -28,6 +31,9 @@ const CHOWN_TRIES: u32 = 3;
 
 /// How long a task that has exited leaves its CPU to the start of the prepared one.
 const NEXT_START_TIME: Duration = Duration::from_millis(4);
+
+/// How long results that are about to leave the node do not count against disk quotas.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// Logs up to this size are kept with the record of a task.
 const RECORDED_LOG_BYTES_MAX: u64 = 4 << 10;
@@ -346,7 +352,7 @@ impl AttemptRunner {
     }
 
     /// Unmounts its inputs and measures its directory. After the report, because both can be slow.
-    async fn measure(&self) {
+    async fn measure(&self, has_removed_results: bool) {
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
         let (assignment, progress) = (self.assignment.clone(), self.persisted.progress.clone());
         let measured = blocking("measure disk usage", move || {
@@ -363,7 +369,11 @@ impl AttemptRunner {
             if let Err(error) = shared.options.storage.layers.unmount(&attempt_dir.dir) {
                 tracing::warn!(attempt = %attempt_dir.attempt, %error, "cannot unmount the inputs");
             }
-            shared.disk_usage.measure(&attempt_dir);
+            if has_removed_results {
+                shared.disk_usage.measure_after_removal(&attempt_dir);
+            } else {
+                shared.disk_usage.measure(&attempt_dir);
+            }
             if let Some(time) = clock::read_with(shared.time_of_head()).corrected_time() {
                 let time = UNIX_EPOCH + Duration::from_millis(time.0);
                 let _ = File::open(&attempt_dir.dir).and_then(|dir| dir.set_modified(time));
@@ -376,6 +386,32 @@ impl AttemptRunner {
                 %error,
                 "measuring the disk usage failed"
             );
+        }
+    }
+
+    /// Waits until the exit is committed, and settles a publication. That removes results from the
+    /// node, so the measurement waits a moment for it.
+    async fn settle_and_measure(&mut self, is_measured: bool) {
+        let inputs = self.inputs.take();
+        let local_copy = self.exit.local_copy.take();
+        let has_published = local_copy.is_some();
+        let mut exit_acked = self.exit_acked.clone();
+        let mut settled = pin!(async {
+            // Cannot fail: the entry that owns the sender is removed last.
+            let _ = exit_acked.wait_for(|acked| *acked).await;
+            let has_tried = self.settle_publication().await;
+            drop(local_copy);
+            has_tried
+        });
+        let is_settled = has_published && timeout(SETTLE_TIME, &mut settled).await.is_ok();
+        if is_measured {
+            self.measure(is_settled).await;
+        }
+        // The measurement includes them.
+        drop(inputs);
+        if !is_settled && settled.await {
+            let (shared, dir) = (self.shared.clone(), self.attempt_dir.clone());
+            let _ = spawn_blocking(move || shared.disk_usage.measure_again(&dir)).await;
         }
     }
 
@@ -396,15 +432,9 @@ impl AttemptRunner {
         self.shared.table().mark_removed(self.attempt_ref.attempt);
         if is_given_back {
             self.discard_preparations().await;
-        } else if has_directory && self.recorded_bytes.is_none() {
-            self.measure().await;
         }
-        // The measurement includes the inputs.
-        self.inputs = None;
-        // Cannot fail: the entry that owns the sender is removed below.
-        let _ = self.exit_acked.wait_for(|acked| *acked).await;
-        Box::pin(self.settle_publication()).await;
-        self.exit.local_copy = None;
+        let is_measured = !is_given_back && has_directory && self.recorded_bytes.is_none();
+        Box::pin(self.settle_and_measure(is_measured)).await;
         Box::pin(self.settle_checkpoints()).await;
         if let Some(array) = self.array_files.take() {
             array.leave(self.attempt_ref.attempt);

@@ -57,39 +57,38 @@ impl AttemptRunner {
     }
 
     /// After the exit is committed: frees the node, or takes back a folder that does not count.
-    pub(super) async fn settle_publication(&self) {
+    /// Returns true if it has tried that.
+    pub(super) async fn settle_publication(&self) -> bool {
         let AttemptProgress::Finished(report) = &self.persisted.progress else {
-            return;
+            return false;
         };
         // A power loss can take the record of the start of a prefetched task.
         let may_have_run = report.start_info.is_some()
             || self.assignment.chain().is_some() && !report.is_given_back();
         if self.assignment.spec.keep_on().is_none() || !may_have_run {
-            return;
+            return false;
         }
         let Some(calls) = &self.shared.options.calls else {
-            return;
+            return false;
         };
         let answer = timeout(ACCEPTANCE_TIMEOUT, calls.acceptance(self.attempt_ref)).await;
         let Ok(Some(is_accepted)) = answer else {
-            return;
+            return false;
         };
         let shared = self.shared.clone();
-        let dir = self.attempt_dir.clone();
         let settle = move |transfer: &Transfer| {
-            let settled = transfer.settle_publication(&shared.options.storage, is_accepted);
-            shared.disk_usage.measure_again(&dir);
-            settled
+            transfer.settle_publication(&shared.options.storage, is_accepted)
         };
         if let Err(error) = self.run_to_end(settle).await {
             let attempt = self.attempt_ref.attempt;
             tracing::warn!(%attempt, error, "results stay on both the node and their volume");
         }
+        true
     }
 
     /// Root could read a placeholder, and a plugin may not pass on the mounts above these.
     pub(super) fn can_mount_results(&self) -> bool {
-        nix::unistd::geteuid().is_root()
+        runtime::is_root()
             && !self.assignment.spec.run_as_root
             && self.shared.runtime.kind() != RuntimeKind::Plugin
     }

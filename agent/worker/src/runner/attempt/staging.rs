@@ -394,7 +394,8 @@ impl AttemptRunner {
             return Err(RuntimeError::InvalidRequest { reason });
         }
         let (attempt_dir, assignment) = (self.attempt_dir.clone(), self.assignment.clone());
-        create_dirs(self.shared.clone(), attempt_dir, assignment, None).await?;
+        let created = create_dirs(self.shared.clone(), attempt_dir, assignment, None);
+        self.in_directory(created).await?;
         if self
             .staging()
             .is_none_or(|staging| staging.secrets.is_empty())
@@ -448,6 +449,7 @@ impl AttemptRunner {
         let attempt = (self.assignment.clone(), self.attempt_dir.clone(), ids);
         staging::run(
             attempt,
+            self.durability(),
             self.shared.options.watcher.clone(),
             limit.min(TRANSFER_TIMEOUT),
             stopped,

@@ -8,7 +8,7 @@ use runtime::attempt_meta::AttemptMeta;
 use tokio::task::spawn_blocking;
 
 use super::AttemptRunner;
-use crate::files;
+use crate::files::{self, Durability};
 
 impl AttemptRunner {
     /// Writes the summary, and makes the files durable. The next task of its chain need not wait.
@@ -31,7 +31,8 @@ impl AttemptRunner {
         {
             let (dir, ids) = (&self.attempt_dir, self.shared.options.default_ids);
             if self.recorded_bytes.is_none() {
-                files::summary::write_summary(dir, &self.assignment, &report, ids).await;
+                let written = files::summary::write_summary(dir, &self.assignment, &report, ids);
+                Box::pin(self.in_directory(written)).await;
             }
             synced = self.sync_directory().await;
         }
@@ -96,6 +97,19 @@ impl AttemptRunner {
         let restored = async { spawn_blocking(move || storage.restore(&dir, &meta)).await? };
         if let Err(error) = restored.await {
             result.lose_files(&error.to_string());
+        }
+    }
+
+    /// That of the lists beside its directory.
+    pub(super) fn durability(&self) -> Durability {
+        let layers = &self.shared.options.storage.layers;
+        let syncs_file_system = self.assignment.chain().is_some()
+            && layers.is_local(&self.attempt_dir.dir)
+            && self.shared.runtime.shims().is_some();
+        if syncs_file_system {
+            Durability::WithTask
+        } else {
+            Durability::Now
         }
     }
 

@@ -11,7 +11,7 @@ use crate::files::given::Given;
 use crate::files::uploaded::all_below;
 
 /// Smaller inputs are not worth a record.
-const BYTES_MIN: u64 = 1 << 20;
+pub(super) const BYTES_MIN: u64 = 1 << 20;
 
 /// A file as it was fetched.
 #[derive(Serialize, Deserialize)]

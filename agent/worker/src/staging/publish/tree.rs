@@ -3,13 +3,16 @@
 //! Unchanged inputs are only named. A link is replaced by its target if the folder would lack that.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs::Metadata;
+use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use model::files::published::{Amount, PublishedEntry, PublishedKind};
 use model::files::record::{SCRIPT_PATH, allowed_by_folder};
 use safepath::limits::SCAN_MAX;
-use safepath::{CopyOptions, Entry, Kind, PathError, PendingSyncs, Root};
+use safepath::{CopyOptions, Entry, Kind, NewFolder, OpenedFile, PathError, PendingSyncs, Root};
 
 use super::failure;
 use super::hashing::while_hashing;
@@ -37,6 +40,8 @@ pub(super) struct Source {
     passes_on: bool,
 }
 
+type Opened = (OpenedFile, Metadata);
+
 /// What was copied.
 pub(super) struct Tree {
     pub(super) entries: Vec<PublishedEntry>,
@@ -48,7 +53,6 @@ pub(super) struct Tree {
 struct Copier<'a, 'o> {
     source: &'a Source,
     tops: Vec<PathBuf>,
-    target: &'a Root,
     options: &'a mut CopyOptions<'o>,
     tree: Tree,
     list_bytes: usize,
@@ -64,13 +68,20 @@ struct Found<'a> {
     entry: &'a Entry,
 }
 
+impl Found<'_> {
+    /// Its name in the copy.
+    fn name(&self) -> &OsStr {
+        self.to.file_name().unwrap_or_default()
+    }
+}
+
 impl Source {
     pub(super) fn open(storage: &AttemptDirs, transfer: &Transfer) -> Result<Source, PathError> {
         let dir = &transfer.attempt_dir;
         let ids = &transfer.ids;
         Ok(Source {
             passes_on: transfer.assignment.spec.attachments().lineage().passes_on,
-            job: Root::open(&dir.dir, ids.clone())?.subtree("".as_ref())?,
+            job: Root::open(&dir.dir, ids.clone())?.across_mounts(),
             given: storage.given(dir.attempt, ids)?,
             uploaded: storage.uploaded(dir.attempt)?,
             mounted: storage.mounted_paths(dir, ids)?,
@@ -83,7 +94,7 @@ impl Source {
     pub(super) fn copy(
         &self,
         paths: &[String],
-        target: &Root,
+        target: &NewFolder,
         options: &mut CopyOptions<'_>,
         syncs: &mut PendingSyncs,
     ) -> Result<Tree, PathError> {
@@ -91,7 +102,6 @@ impl Source {
         let mut copier = Copier {
             source: self,
             tops: paths.iter().map(|path| work.join(path)).collect(),
-            target,
             options,
             tree: Tree {
                 entries: Vec::new(),
@@ -108,33 +118,41 @@ impl Source {
             entry: &self.job.metadata(work)?,
         };
         copier.add(top, PublishedKind::Directory)?;
-        copier.copy_children(top)?;
+        copier.copy_children(top, target)?;
         Ok(copier.tree)
     }
 
-    /// True for a file, a link or a mounted folder that the job has got and not changed.
-    fn is_input(&self, path: &Path, entry: &Entry) -> Result<bool, PathError> {
+    /// True for a file, a link or a mounted folder that the job has got and not changed. Also
+    /// returns a file that it has opened to tell that.
+    fn examine(&self, path: &Path, entry: &Entry) -> Result<(bool, Option<Opened>), PathError> {
         let mut folders = in_folder(path).ancestors();
         if path == Path::new(SCRIPT_PATH) || folders.any(|place| self.mounted.contains(place)) {
-            return Ok(true);
+            return Ok((true, None));
         }
         if let Some(text) = &entry.target {
             let is_uploaded = self
                 .uploaded
                 .iter()
                 .any(|all| all.has_entry(path, Some(text)));
-            return Ok(is_uploaded || !self.passes_on && self.given.has_link(path, text));
+            let is_input = is_uploaded || !self.passes_on && self.given.has_link(path, text);
+            return Ok((is_input, None));
         }
         if entry.kind != Kind::File {
-            return Ok(false);
+            return Ok((false, None));
         }
-        let file = self.job.open_file(path)?.file;
-        let metadata = file.metadata().map_err(PathError::Reader)?;
-        Ok(self.given.contains(path, &file, &metadata))
+        let (opened, metadata) = self.open_file(path)?;
+        let is_input = self.given.contains(path, &opened.file, &metadata);
+        Ok((is_input, Some((opened, metadata))))
+    }
+
+    fn open_file(&self, path: &Path) -> Result<Opened, PathError> {
+        let opened = self.job.open_file(path)?;
+        let metadata = opened.file.metadata().map_err(PathError::Reader)?;
+        Ok((opened, metadata))
     }
 
     fn has_inputs(&self, path: &Path, entry: &Entry) -> Result<bool, PathError> {
-        let is_result = |path: &Path, entry: &Entry| Ok(!self.is_input(path, entry)?);
+        let is_result = |path: &Path, entry: &Entry| Ok(!self.examine(path, entry)?.0);
         Ok(!is_result(path, entry)?
             || entry.kind == Kind::Directory && !all_below(&self.job, path, is_result)?)
     }
@@ -142,7 +160,7 @@ impl Source {
 
 impl Copier<'_, '_> {
     /// The depth is limited, because a root rejects paths with too many components.
-    fn copy_children(&mut self, folder: Found<'_>) -> Result<(), PathError> {
+    fn copy_children(&mut self, folder: Found<'_>, into: &NewFolder) -> Result<(), PathError> {
         for entry in &self
             .source
             .job
@@ -152,7 +170,7 @@ impl Copier<'_, '_> {
             let to = &folder.to.join(&entry.name);
             if self.is_kept(to) || self.tops.iter().any(|top| top.starts_with(to)) {
                 let from = &folder.from.join(&entry.name);
-                self.copy(Found { from, to, entry })?;
+                self.copy(Found { from, to, entry }, into)?;
             }
         }
         Ok(())
@@ -162,56 +180,64 @@ impl Copier<'_, '_> {
         self.tops.iter().any(|top| path.starts_with(top))
     }
 
-    fn copy(&mut self, found: Found<'_>) -> Result<(), PathError> {
-        let is_input = self.source.is_input(found.from, found.entry)?;
+    fn copy(&mut self, found: Found<'_>, into: &NewFolder) -> Result<(), PathError> {
+        let (is_input, opened) = self.source.examine(found.from, found.entry)?;
         let is_kept = self.is_kept(found.to);
         // A job that links an input into its results wants it there.
         if is_input && is_kept && !self.links.is_following() {
             return self.add(found, PublishedKind::Input);
         }
-        let place = in_folder(found.to);
-        if self.target.metadata(place).is_ok() {
-            return Err(failure(format!(
-                "the volume takes {} for the name of another file; let the job rename one",
-                place.display()
-            )));
-        }
-        match (found.entry.kind, &found.entry.target) {
-            (Kind::Directory, _) => self.copy_folder(found),
-            (_, Some(text)) => self.copy_link(found, text.as_ref()),
-            (Kind::File, _) if is_kept => self.copy_file(found, is_input),
+        let copied = match (found.entry.kind, &found.entry.target) {
+            (Kind::Directory, _) => self.copy_folder(found, into),
+            (_, Some(text)) => self.copy_link(found, text.as_ref(), into),
+            (Kind::File, _) if is_kept => {
+                let opened = opened.map_or_else(|| self.source.open_file(found.from), Ok)?;
+                self.copy_file(found, &opened, is_input, into)
+            }
             (Kind::Other, _) if is_kept => self.add(found, PublishedKind::Special),
             _ => Ok(()),
+        };
+        if copied.as_ref().is_err_and(is_taken) {
+            return Err(failure(format!(
+                "the volume takes {} for the name of another file; let the job rename one",
+                in_folder(found.to).display()
+            )));
         }
+        copied
     }
 
-    fn copy_folder(&mut self, folder: Found<'_>) -> Result<(), PathError> {
-        let place = in_folder(folder.to);
+    fn copy_folder(&mut self, folder: Found<'_>, into: &NewFolder) -> Result<(), PathError> {
         let mode = folder.entry.mode;
-        self.target.create_directory(place, mode, self.options)?;
+        // The caller may have given up.
+        (self.options.reserve)(0).map_err(PathError::Reader)?;
+        let copy = into.create_folder(folder.name(), mode)?;
         self.add(folder, PublishedKind::Directory)?;
         let first = self.tree.entries.len();
-        self.copy_children(folder)?;
+        self.copy_children(folder, &copy)?;
 
         let below = &self.tree.entries[first..];
         let has_results = below.iter().any(|entry| entry.kind != PublishedKind::Input);
         let is_uploaded = (self.source.uploaded.iter()).any(|all| all.has_entry(folder.from, None));
         if !has_results && (is_uploaded || !below.is_empty()) && self.is_kept(folder.to) {
             self.tree.entries.truncate(first - 1);
-            self.target.remove(place)?;
+            into.remove(copy)?;
             return self.add(folder, PublishedKind::Input);
         }
         self.tree.readers &= mode & allowed_by_folder(mode);
-        self.target.set_directory_time(place, folder.entry.modified);
-        self.syncs.add_directory(self.target, place)
+        copy.finish(Some(folder.entry.modified), self.syncs)
     }
 
-    fn copy_link(&mut self, link: Found<'_>, text: &Path) -> Result<(), PathError> {
+    fn copy_link(
+        &mut self,
+        link: Found<'_>,
+        text: &Path,
+        into: &NewFolder,
+    ) -> Result<(), PathError> {
         let is_kept = |folder: &Path| self.is_kept(folder);
         match self.links.treatment(link.from, text, is_kept)? {
             Treatment::Keep { is_loose } => {
                 self.tree.amount.loose_links += u64::from(is_loose);
-                self.keep_link(link, text)
+                self.keep_link(link, text, into)
             }
             Treatment::Follow {
                 path,
@@ -220,43 +246,52 @@ impl Copier<'_, '_> {
             } => {
                 let may_stay = may_stay && !self.source.has_inputs(&path, &entry)?;
                 // Some file servers have no links.
-                if may_stay && self.keep_link(link, text).is_ok() {
+                if may_stay && self.keep_link(link, text, into).is_ok() {
                     return Ok(());
                 }
                 self.links.enter(link.from, &entry)?;
-                self.copy(Found {
+                let target = Found {
                     from: &path,
                     to: link.to,
                     entry: &entry,
-                })?;
+                };
+                self.copy(target, into)?;
                 self.links.leave();
                 Ok(())
             }
         }
     }
 
-    fn keep_link(&mut self, link: Found<'_>, text: &Path) -> Result<(), PathError> {
+    fn keep_link(
+        &mut self,
+        link: Found<'_>,
+        text: &Path,
+        into: &NewFolder,
+    ) -> Result<(), PathError> {
         let is_in_folder = self.is_kept(link.to) && self.tops.iter().all(|top| top != link.to);
         check_kept(link.from, text, link.from != link.to, is_in_folder)?;
-        self.target
-            .create_link(in_folder(link.to), text, self.options)?;
+        into.create_link(link.name(), text)?;
         self.add(
             link,
             PublishedKind::Link(text.as_os_str().as_bytes().into()),
         )
     }
 
-    fn copy_file(&mut self, found: Found<'_>, is_input: bool) -> Result<(), PathError> {
+    fn copy_file(
+        &mut self,
+        found: Found<'_>,
+        (opened, metadata): &Opened,
+        is_input: bool,
+        into: &NewFolder,
+    ) -> Result<(), PathError> {
         let source = self.source;
-        let place = in_folder(found.to);
-        let opened = source.job.open_file(found.from)?;
-        let attributes = (found.entry.mode, opened.modified);
-        let mut file = while_hashing(&opened, |content| {
-            self.target
-                .create_unsynced_file(place, content, attributes, self.options, self.syncs)
+        let mut modified = opened.modified;
+        let mut file = while_hashing(opened, |content| {
+            let original = (content, found.entry.mode, modified);
+            modified = into.copy_file(found.name(), original, self.options, self.syncs)?;
+            Ok(())
         })?;
-        let metadata = opened.file.metadata().map_err(PathError::Reader)?;
-        file.origin = source.given.origin(found.from, &opened.file, &metadata);
+        file.origin = source.given.origin(found.from, &opened.file, metadata);
         file.is_uploaded = is_input
             || file.origin.is_some_and(|origin| origin.is_uploaded)
             || (source.uploaded.iter()).any(|all| all.has_content(&opened.file, file.size));
@@ -267,9 +302,8 @@ impl Copier<'_, '_> {
         for (bit, top) in (0..u64::BITS).zip(&self.tops) {
             self.tree.amount.written_paths |= u64::from(found.to.starts_with(top)) << bit;
         }
-        // The volume may have rounded the time, or refused it.
         let entry = &Entry {
-            modified: self.target.metadata(place)?.modified,
+            modified,
             ..found.entry.clone()
         };
         self.add(Found { entry, ..found }, PublishedKind::File(file))
@@ -293,4 +327,9 @@ impl Copier<'_, '_> {
         });
         Ok(())
     }
+}
+
+/// True if something was not created because its name exists.
+fn is_taken(error: &PathError) -> bool {
+    matches!(error, PathError::System { source, .. } if source.kind() == ErrorKind::AlreadyExists)
 }

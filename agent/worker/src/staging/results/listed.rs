@@ -5,7 +5,6 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use model::FencingToken;
 use model::files::lineage::{ListedResult, ResultSelection};
 use model::files::upload::Digest;
 use model::jobs::index_set::IndexSet;
@@ -228,7 +227,7 @@ impl Fetch<'_> {
         let storage = self.node.storage;
         let meta = storage.read_meta(result.attempt).ok()??;
         let is_own = meta.is_owned_by(&self.transfer.assignment.owner);
-        is_own.then(|| storage.attempt_dir(result.attempt, FencingToken(0)).dir)
+        is_own.then(|| storage.dir_of(result.attempt, &meta))
     }
 
     fn key_of_result(&self, input: &Input<'_>, result: &ListedResult) -> Digest {

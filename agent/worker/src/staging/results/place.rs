@@ -45,6 +45,10 @@ impl Places {
     /// Records a free place as used. `job` is the job directory without these results.
     pub(super) fn take(&mut self, place: Place, job: &Root) {
         self.notes.extend(replaced_uploads(job, &place.top));
+        self.take_empty(place);
+    }
+
+    pub(super) fn take_empty(&mut self, place: Place) {
         self.used.push(place);
     }
 }

@@ -60,7 +60,12 @@ impl Node {
         node.fill(rng, "work".as_ref(), false);
         let work = Root::open(&node.path("work".as_ref()), ids()).unwrap();
         Uploaded::record(&work, &node.dir.path().join("uploaded")).unwrap();
-        Given::record(&node.root(), &node.dir.path().join("given")).unwrap();
+        Given::record(
+            &node.root(),
+            &node.dir.path().join("given"),
+            crate::files::Durability::Now,
+        )
+        .unwrap();
         node.given = fs::read(node.dir.path().join("given")).unwrap();
         for name in ["work/cmd.sh", "stdout.log", "stderr.log", "summary.json"] {
             fs::write(node.path(name.as_ref()), "line\n".repeat(rng.index(4))).unwrap();
