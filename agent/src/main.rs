@@ -31,9 +31,9 @@ enum ExitReason {
 /// Blocking threads take turns, and each keeps a heap. With tokio's 10 s, a few calls per second
 /// would keep all threads of the largest burst.
 const IDLE_THREAD_TIMEOUT: Duration = Duration::from_millis(100);
-/// No call waits for a blocking thread, because those of a volume that hangs stay occupied. The
-/// limits of attempts and of requests bound their number.
-const BLOCKING_THREADS_MAX: usize = usize::MAX / 2;
+/// Those of a volume that hangs stay occupied, and no other call may wait for them. So this lies
+/// far above what the limits of attempts and of requests allow.
+const BLOCKING_THREADS_MAX: usize = 32_768;
 
 /// mimalloc is faster than the C library's allocator for the many small allocations of a head. Huge
 /// pages stay off: they would double the memory of an idle head.

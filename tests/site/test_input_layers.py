@@ -83,6 +83,23 @@ def test_tasks_change_their_inputs_unseen_by_others(site, folder):
     assert names(site, f"{job}_60", "work") == {"cmd.sh", "kept", "large", "out"}
 
 
+def test_kept_job_tells_an_uploaded_folder_from_one_with_results(site, folder):
+    for name in "same/sub", "changed/sub":
+        (folder / name).mkdir(parents=True)
+        (folder / name / "a").write_text("a\n")
+    job = submit(site, folder, "echo b >changed/sub/b; echo 1 >out", "--wait", "--keep=out")
+    site.goctl("alice", "keep", job)
+    site.stop(site.worker)
+    try:
+        files(site, "archive", job, "work", "--to", folder / "a.tar", code=1)
+    finally:
+        site.start(site.worker)
+        site.wait_ready()
+    notes = (folder / "a.tar").read_bytes()
+    assert b"same: this input" in notes
+    assert b"changed: it was not kept" in notes, "a folder with a result counts as an input"
+
+
 def test_tasks_that_are_given_back_get_their_inputs_again(site, folder):
     script = "[ $GO_TASK_ID != 25 ] || sleep 2.5; cat kept; rm kept"
     job = submit(site, folder, script, "--array=1-60")

@@ -56,7 +56,7 @@ subjects! {
     short_tasks: power_loss, series, short_tasks;
     slurm: beside_slurm, chosen_image, nextflow, site_software, slurm_reports;
     uploads: files, input_layers, transfers, uploads;
-    volumes: local_volumes, root_squash;
+    volumes: hanging_volume, local_volumes, root_squash;
 }
 
 #[test]

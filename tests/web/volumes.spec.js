@@ -167,6 +167,30 @@ test("a file that appears during an upload is not replaced without a question", 
   expect(fs.readFileSync(other, "utf8")).toBe("of a colleague");
 });
 
+test("small files are sent together, and replace none that appears meanwhile @short", async ({ page, volume, laptop, expectedErrors }) => {
+  expectedErrors.push(/status of [45]\d\d/);
+  const many = Array.from({ length: 600 }, (_, index) => [`${index % 7}/s${index}.fq`, `reads ${index}`]);
+  write(`${laptop}/run`, Object.fromEntries(many));
+  await page.goto(volume.url);
+  let requests = 0;
+  page.on("request", (request) => (requests += request.url().includes("/volume-files/")));
+  await chooseFiles(page.getByLabel("Upload a folder"), `${laptop}/run`);
+  await expect(outcome(page)).toHaveText("Uploaded 600 files.");
+  expect(`${execFileSync("diff", ["-r", `${laptop}/run`, `${volume.dir}/run`])}`).toBe("");
+  expect(requests).toBeLessThan(10);
+
+  await page.reload();
+  const appear = (route) => {
+    write(volume.dir, { b: "of a colleague" });
+    return route.continue();
+  };
+  await routeNext(page, CONTENT, appear);
+  await choose(page, write(laptop, { a: "1", b: "2", c: "3" }));
+  await button(page, "Skip").click();
+  await expect(outcome(page)).toHaveText("Uploaded 2 files. Skipped: b.");
+  expect([..."abc"].map((name) => fs.readFileSync(`${volume.dir}/${name}`, "utf8"))).toEqual(["1", "of a colleague", "3"]);
+});
+
 test("errors name the file, the cause and the remedy", async ({ page, user, volume, laptop, expectedErrors }) => {
   expectedErrors.push(/status of 40[13]/);
   const paths = write(laptop, { "a\\b": "1", locked: "2", fine: "3", large: randomBytes(2 * MIB) });

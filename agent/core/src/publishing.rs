@@ -57,7 +57,7 @@ pub trait Destination {
     /// Removes a folder, if it exists.
     fn remove(&mut self, folder: Folder) -> Result<(), Self::Error>;
 
-    /// Copies the results durably into a new folder, and records on the node what that has.
+    /// Copies the results durably into a new folder, and notes what that has.
     fn write(&mut self, folder: Folder) -> Result<(), Self::Error>;
 
     /// What the node has recorded. Fails unless the final folder has just that.
@@ -82,15 +82,29 @@ pub fn prepare<D: Destination>(at: &mut D, own: FencingToken) -> Result<(), D::E
     }
 }
 
-/// Publishes the results of a program that has succeeded. It can be repeated after a restart.
-pub fn publish<D: Destination>(at: &mut D, own: FencingToken) -> Result<Publication, D::Error> {
-    if at.occupant()? != Occupant::Attempt(own) {
-        // A second folder of this attempt could not be taken back.
-        if at.exists(Folder::Unaccepted(own))? {
-            return Err(at.occupied());
-        }
-        prepare(at, own)?;
-        at.write(Folder::Partial(own))?;
+/// Begins to publish the results of a program that has succeeded. Returns true if it has written a
+/// folder: the node must then record durably what that has. [`complete`] follows in any case.
+/// Both can be repeated after a restart.
+pub fn begin<D: Destination>(at: &mut D, own: FencingToken) -> Result<bool, D::Error> {
+    if at.occupant()? == Occupant::Attempt(own) {
+        return Ok(false);
+    }
+    // A second folder of this attempt could not be taken back.
+    if at.exists(Folder::Unaccepted(own))? {
+        return Err(at.occupied());
+    }
+    prepare(at, own)?;
+    at.write(Folder::Partial(own))?;
+    Ok(true)
+}
+
+/// Gives the folder of [`begin`] its final name.
+pub fn complete<D: Destination>(
+    at: &mut D,
+    own: FencingToken,
+    has_written: bool,
+) -> Result<Publication, D::Error> {
+    if has_written {
         at.rename(Folder::Partial(own), Folder::Final)?;
     }
     at.verify()

@@ -16,6 +16,7 @@ use safepath::{Credentials, PathError};
 use serde::{Deserialize, Serialize};
 
 use crate::atomic_file::replace_file;
+use crate::small_file;
 
 /// Extension of the metadata file.
 const EXTENSION: &str = "meta";
@@ -102,7 +103,7 @@ impl AttemptMeta {
     /// # Errors
     /// If it cannot be read.
     pub fn read(path: &Path) -> io::Result<Option<AttemptMeta>> {
-        match fs::read(path) {
+        match fs::File::open(path).and_then(|file| small_file::read(&file)) {
             Ok(bytes) => {
                 let mut versions = serde_json::Deserializer::from_slice(&bytes).into_iter();
                 let first = versions.next().ok_or(ErrorKind::UnexpectedEof)??;

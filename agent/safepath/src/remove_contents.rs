@@ -72,6 +72,11 @@ pub(crate) fn remove_contents(top: BorrowedFd<'_>, path: &[u8]) -> Result<(), Pa
     Err(first_error.unwrap_or_else(|| PathError::ConcurrentModification(truncated(path))))
 }
 
+/// One pass of [`remove_contents`], which usually suffices. That reports what remains.
+pub(crate) fn remove_once(top: BorrowedFd<'_>) {
+    let _ = remove_entries(top, &mut 0);
+}
+
 struct Level {
     entries: Dir,
     /// Its name in the parent directory; `None` at the top.

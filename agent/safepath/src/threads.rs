@@ -86,8 +86,8 @@ pub(crate) fn lower_priority(niceness: i32) {
     let _ = setpriority_process(None, niceness);
 }
 
-/// Runs each function on a thread of its own, and waits for all. A result is `None` if no thread
-/// could be started for it.
+/// Runs each function on a thread of its own, and waits for all. The calling thread is one of these
+/// if it has the credentials. A result is `None` if no thread could be started for it.
 pub(crate) fn run_together<T: Send>(
     user: Option<&Credentials>,
     all: impl IntoIterator<Item = impl FnOnce() -> T + Send>,
@@ -106,7 +106,8 @@ pub(crate) fn run_together<T: Send>(
 }
 
 #[allow(unsafe_code, reason = "the scoped threads of std cannot be reused")]
-fn run_borrowing(user: Option<&Credentials>, works: Vec<Work<'_>>) {
+fn run_borrowing(user: Option<&Credentials>, mut works: Vec<Work<'_>>) {
+    let own = works.pop_if(|_| current_user().as_ref() == user);
     let (sender, receiver) = channel();
     let wait = Wait {
         sender: Some(sender),
@@ -118,6 +119,9 @@ fn run_borrowing(user: Option<&Credentials>, works: Vec<Work<'_>>) {
         let work = unsafe { std::mem::transmute::<Work<'_>, Work<'static>>(work) };
         // The caller finds that the work has not run.
         let _ = start(user, Order { work, unfinished });
+    }
+    if let Some(work) = own {
+        work(Ok(()));
     }
 }
 

@@ -118,7 +118,7 @@ impl Hooks {
             let hint = "it needs chmod +x, and a script needs #!";
             io::Error::other(format!("{}: {error}; {hint}", program.display()))
         })?;
-        // Many slow hooks would use up the pool of blocking threads.
+        // The daemon does not wait for this thread when it stops.
         let (sender, exit) = oneshot::channel();
         let wait = group.waiter();
         std::thread::Builder::new().spawn(move || sender.send(wait()))?;

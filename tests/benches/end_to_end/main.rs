@@ -42,6 +42,7 @@ mod report;
 mod rest;
 mod results;
 mod short_tasks;
+mod small_files;
 mod start_latency;
 mod studies;
 mod submissions;
@@ -55,7 +56,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 27] = [
+const PARTS: [&str; 28] = [
     "plan",
     "start",
     "throughput",
@@ -70,6 +71,7 @@ const PARTS: [&str; 27] = [
     "tasks",
     "scale",
     "options",
+    "files",
     "apps",
     "transfers",
     "python",
@@ -141,6 +143,9 @@ fn main() -> anyhow::Result<()> {
     // Only on request, because it takes as long as all others together.
     if selected.contains(&"scale") {
         short_tasks::measure_scale(&mut bench)?;
+    }
+    if is_selected("files") {
+        small_files::measure(&mut bench.report)?;
     }
     if is_selected("options") {
         options::measure(&mut bench.report)?;

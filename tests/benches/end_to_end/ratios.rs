@@ -46,9 +46,14 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "task_with_output_to_plain" => AtMost(2.0),
         "task_with_keep_on_to_plain" => AtMost(3.5),
         "task_with_all_options_to_plain" => AtMost(4.3),
-        "task_with_all_options_system_calls" => AtMost(1_700.0),
+        "task_with_all_options_system_calls" => AtMost(900.0),
         "task_with_all_options_threads" => AtMost(1.0),
-        "task_with_all_options_syncs" => AtMost(24.0),
+        "task_with_all_options_syncs" => AtMost(20.0),
+
+        "small_files_to_volume_to_cp" => AtLeast(0.25),
+        "small_files_with_output_to_plain" => AtLeast(0.3),
+        "small_files_with_keep_on_to_plain" => AtLeast(0.3),
+        "keeping_time_hundredfold_upload" => AtMost(2.0),
 
         "array_logs_small_to_find"
         | "array_logs_large_to_find"
@@ -77,7 +82,7 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "volume_study_memory_tenfold" => AtMost(1.5),
         "correction_time_tenfold" => AtMost(11.0),
         "correction_to_one_second" => AtMost(1.0),
-        "first_study_to_snakemake" => AtLeast(3.7),
+        "first_study_to_snakemake" => AtLeast(8.0),
         "unchanged_study_to_snakemake" => AtLeast(10.0),
         "edited_study_to_snakemake" => AtLeast(2.0),
         "unchanged_study_time_tenfold" => AtMost(11.0),

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use agent_core::publishing::{Destination, Folder, Occupant, prepare, publish, settle};
+use agent_core::publishing::{Destination, Folder, Occupant, begin, complete, prepare, settle};
 use anyhow::ensure;
 use model::FencingToken;
 use model::files::published::{Amount, Publication};
@@ -159,7 +159,8 @@ impl Node<'_> {
                     .reached
                     .insert("a folder was adopted after a restart");
             }
-            publish(node, own)?;
+            let has_written = begin(node, own)?;
+            complete(node, own, has_written)?;
             node.step("killed before the report")
         });
         if self.world.is_awaited && published == Err(Stop::Failed) {

@@ -1,5 +1,6 @@
-//! Copies files and directories. A file gets its name only once it is complete.
+//! Copies files and directories.
 //!
+//! Except in a [`NewFolder`], a file gets its name only once it is complete.
 //! Until then it has no name (`O_TMPFILE`), so not even a crash leaves a part of it. On file
 //! systems without that feature, such as NFS, it has a fixed name that the next try reuses. Unlike
 //! other operations, the two paths of a copy may lead into file systems that are mounted below the
@@ -29,7 +30,7 @@ use std::time::SystemTime;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, Stat, fstat, futimens, statat, utimensat};
 use rustix::fs::{
     RenameFlags, ioctl_ficlone, linkat, mkdirat, openat, readlinkat, renameat, renameat_with,
-    symlinkat,
+    symlinkat, unlinkat,
 };
 use rustix::io::Errno;
 
@@ -467,7 +468,8 @@ impl<'a> Target<'a> {
     ) -> Result<(), PathError> {
         options.reserve(ENTRY_BYTES)?;
         let failed = error_of("write", self.path.bytes());
-        let mode = Mode::from(source_mode.unwrap_or(FILE_MODE) & allowed_by(self.replaced()));
+        let replaced = self.replaced();
+        let mode = Mode::from(source_mode.unwrap_or(FILE_MODE) & allowed_by(replaced));
         let name = options.temporary_name;
         let complete = |file: OwnedFd| {
             let file = File::from(file);
@@ -481,6 +483,10 @@ impl<'a> Target<'a> {
             let _open = complete(file)?;
             return temporary.rename(self).map_err(failed);
         };
+        if replaced.is_some() {
+            // A crash during an earlier try to replace it may have left a whole copy.
+            let _ = unlinkat(&self.dir, name, AtFlags::empty());
+        }
         self.name_file(&complete(unnamed)?, name).map_err(failed)
     }
 
@@ -517,8 +523,11 @@ impl<'a> Target<'a> {
         renameat(dir, temporary, dir, name)
     }
 
-    /// The regular file that has this name now.
+    /// The regular file that has this name now, and would lose it.
     fn replaced(&self) -> Option<Stat> {
+        if !self.replaces {
+            return None;
+        }
         let found = statat(&self.dir, self.name, AtFlags::SYMLINK_NOFOLLOW).ok();
         found.filter(|stat| Kind::of(stat) == Kind::File)
     }

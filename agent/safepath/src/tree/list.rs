@@ -27,8 +27,6 @@ pub struct Page {
     pub entries: Vec<Entry>,
     /// True if there are more entries. Continue after the last name.
     pub more: bool,
-    /// The permission bits of the directory itself.
-    pub mode: u32,
 }
 
 impl Root {
@@ -94,20 +92,45 @@ impl Root {
         after: Option<&OsStr>,
         limit: usize,
     ) -> Result<Page, PathError> {
-        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
-        let after = after.map(OsStr::as_bytes);
-        let limit = limit.clamp(1, SCAN_MAX);
+        self.as_user(|| Ok(self.open_page(path, after, limit)?.0))
+    }
+
+    /// Like [`Root::list_many`], with the permission bits of the directory itself.
+    ///
+    /// # Errors
+    /// As [`Root::list`].
+    pub fn list_with_mode(
+        &self,
+        path: &Path,
+        after: Option<&OsStr>,
+        limit: usize,
+    ) -> Result<(Page, u32), PathError> {
         self.as_user(|| {
-            let dir = open_with_error(self.fd(), path, READ_DIR_FLAGS, self.crossing)?;
-            let dir = Dir::new(dir)
-                .map_err(|errno| map_errno("list", path.bytes(), errno, MOUNT_CROSSING))?;
-            read_page(dir, path, after, limit)
+            let (page, dir) = self.open_page(path, after, limit)?;
+            let path = path.as_os_str().as_bytes();
+            let failed = |errno| map_errno("list", path, errno, MOUNT_CROSSING);
+            Ok((page, dir.stat().map_err(failed)?.st_mode & 0o777))
         })
+    }
+
+    fn open_page(
+        &self,
+        path: &Path,
+        after: Option<&OsStr>,
+        limit: usize,
+    ) -> Result<(Page, Dir), PathError> {
+        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        let dir = open_with_error(self.fd(), path, READ_DIR_FLAGS, self.crossing)?;
+        let mut dir = Dir::new(dir)
+            .map_err(|errno| map_errno("list", path.bytes(), errno, MOUNT_CROSSING))?;
+        let after = after.map(OsStr::as_bytes);
+        let page = read_page(&mut dir, path, after, limit.clamp(1, SCAN_MAX))?;
+        Ok((page, dir))
     }
 }
 
 fn read_page(
-    mut dir: Dir,
+    dir: &mut Dir,
     path: RelativePath<'_>,
     after: Option<&[u8]>,
     limit: usize,
@@ -143,12 +166,7 @@ fn read_page(
     for name in names.into_iter().take(limit) {
         entries.extend(read_entry(dir.as_fd(), name).map_err(failed)?);
     }
-    let mode = rustix::fs::fstat(dir).map_err(failed)?.st_mode & 0o777;
-    Ok(Page {
-        entries,
-        more,
-        mode,
-    })
+    Ok(Page { entries, more })
 }
 
 /// Reads the metadata of an entry. `None` if it no longer exists.

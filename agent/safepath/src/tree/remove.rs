@@ -12,7 +12,7 @@ use crate::error::PathError;
 use crate::kind::Kind;
 use crate::name::{RelativePath, truncated};
 use crate::openat::{DirFd, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error};
-use crate::remove_contents::remove_contents;
+use crate::remove_contents::{remove_contents, remove_once};
 use crate::walk::{WalkEvent, walk};
 
 impl Root {
@@ -99,6 +99,10 @@ fn remove(parent: BorrowedFd<'_>, name: &[u8], path: &[u8]) -> Result<(), PathEr
         result => return result.map_err(failed),
     }
     let dir = open_beneath(parent, name, READ_DIR_FLAGS, MOUNT_CROSSING).map_err(failed)?;
+    remove_once(dir.as_fd());
+    if unlinkat(parent, name, AtFlags::REMOVEDIR).is_ok() {
+        return Ok(());
+    }
     remove_contents(dir.as_fd(), path)?;
     map_removal(unlinkat(parent, name, AtFlags::REMOVEDIR), path)
 }

@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::{Mutex, PoisonError};
 
 use rustix::fs::{OFlags, fsync};
 use rustix::io::{Errno, fcntl_dupfd_cloexec};
@@ -29,8 +30,8 @@ pub struct PendingSyncs {
 }
 
 struct Unsynced {
-    /// Not opened with `O_PATH`.
-    file: File,
+    /// Not opened with `O_PATH`. The thread that syncs it takes it, since a close may wait too.
+    file: Mutex<Option<File>>,
     kind: Kind,
     path: Vec<u8>,
 }
@@ -44,9 +45,25 @@ impl PendingSyncs {
         self.sync()
     }
 
+    /// Takes over what another thread has collected.
+    ///
+    /// # Errors
+    /// As [`PendingSyncs::finish`], because a full batch is synced at once.
+    pub fn append(&mut self, mut other: PendingSyncs) -> Result<(), PathError> {
+        self.open.append(&mut other.open);
+        self.sync_full_batch()
+    }
+
     pub(super) fn add(&mut self, file: File, kind: Kind, path: &[u8]) -> Result<(), PathError> {
-        let path = path.into();
-        self.open.push(Unsynced { file, kind, path });
+        self.open.push(Unsynced {
+            file: Mutex::new(Some(file)),
+            kind,
+            path: path.into(),
+        });
+        self.sync_full_batch()
+    }
+
+    fn sync_full_batch(&mut self) -> Result<(), PathError> {
         if self.open.len() < BATCH_FILES_MAX {
             return Ok(());
         }
@@ -54,17 +71,23 @@ impl PendingSyncs {
     }
 
     fn sync(&mut self) -> Result<(), PathError> {
-        let all = std::mem::take(&mut self.open);
-        let results = overlap(&all, |_, unsynced| match fsync(&unsynced.file) {
-            // As in `sync_directory`.
-            Err(Errno::ACCESS | Errno::INVAL) if unsynced.kind == Kind::Directory => Ok(()),
-            synced => synced,
+        let results = overlap(&std::mem::take(&mut self.open), |_, unsynced| {
+            let synced = unsynced.sync_and_close();
+            synced.map_err(|errno| map_errno("write", &unsynced.path, errno, MOUNT_CROSSING))
         });
-        for (Unsynced { file, path, .. }, synced) in all.into_iter().zip(results) {
-            let closed = synced.and_then(|()| close(file.into()));
-            closed.map_err(|errno| map_errno("write", &path, errno, MOUNT_CROSSING))?;
+        results.into_iter().collect()
+    }
+}
+
+impl Unsynced {
+    fn sync_and_close(&self) -> Result<(), Errno> {
+        let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = file.take().ok_or(Errno::BADF)?;
+        match fsync(&file) {
+            // As in `sync_directory`.
+            Err(Errno::ACCESS | Errno::INVAL) if self.kind == Kind::Directory => Ok(()),
+            synced => synced.and_then(|()| close(file.into())),
         }
-        Ok(())
     }
 }
 

@@ -129,3 +129,16 @@ fn other_names_of_a_complete_file_keep_their_time() {
         assert_eq!(fs::read(&reads).unwrap(), b"TT");
     });
 }
+
+#[test]
+fn new_file_replaces_nothing() {
+    with_fixture(|fixture| {
+        let reads = fixture.home.join("reads");
+        unpack(fixture, "new").unwrap();
+        assert_eq!(fs::read_to_string(&reads).unwrap(), "TT");
+        fs::write(&reads, "of a colleague").unwrap();
+        let refused = unpack(fixture, "new").is_err();
+        assert_eq!(fs::read_to_string(&reads).unwrap(), "of a colleague");
+        assert!(refused && !fixture.home.join(".part").exists());
+    })
+}

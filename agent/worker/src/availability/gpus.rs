@@ -361,6 +361,8 @@ fn owner(pid: u32) -> Option<u32> {
 
 /// The names of the users of these processes.
 async fn owners(pids: Vec<u32>) -> String {
+    /// A name service that hangs keeps its thread.
+    static NAME_LOOKUPS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
     let name = |uid: u32| {
         User::from_uid(uid.into())
             .ok()
@@ -368,11 +370,17 @@ async fn owners(pids: Vec<u32>) -> String {
             .map_or(format!("uid {uid}"), |user| user.name)
     };
     let uids = BTreeSet::from_iter(pids.into_iter().filter_map(owner));
-    let names =
-        spawn_blocking(move || Vec::from_iter(uids.into_iter().take(4).map(name)).join(", "));
+    let names = async {
+        let permit = NAME_LOOKUPS.acquire().await;
+        let lookup = spawn_blocking(move || {
+            let _permit = permit;
+            Vec::from_iter(uids.into_iter().take(4).map(name)).join(", ")
+        });
+        lookup.await.ok()
+    };
     timeout(NAME_TIMEOUT, names)
         .await
         .ok()
-        .and_then(Result::ok)
+        .flatten()
         .unwrap_or_default()
 }

@@ -351,6 +351,9 @@ impl AttemptDirs {
 
     /// Returns the shared storage of an attempt; for a new one, that of the configuration.
     pub(super) fn shared_storage_of(&self, attempt: AttemptId) -> Option<SharedStorage> {
+        if self.shared.is_none() && !meta_path(&self.local_dir(attempt)).exists() {
+            return None;
+        }
         match self.read_meta(attempt) {
             Ok(Some(meta)) => meta.shared.map(|root| self.shared_storage_at(root)),
             // Created by an older release without metadata.

@@ -16,7 +16,7 @@ use agent_core::attempt_dir::AttemptDir;
 use checksum::SizeAndTime;
 use model::AttemptId;
 use model::files::record::Origin;
-use safepath::{Credentials, PathError, Root, as_user};
+use safepath::{Credentials, Kind, PathError, Root, as_user};
 use sha2::{Digest, Sha256};
 
 use super::Durability;
@@ -35,6 +35,8 @@ const TRUSTED_CTIME_BYTES_MIN: u64 = 1 << 20;
 #[derive(Default)]
 pub(crate) struct Given {
     layers: Vec<Root>,
+    /// How many of these have results. The others have the uploads.
+    result_layers: usize,
     /// The job directory without its layers, if it has any.
     own: Option<Root>,
     copied: Vec<u8>,
@@ -114,6 +116,7 @@ impl AttemptDirs {
         let layers = layers.iter().map(|layer| layer.open(ids.clone()));
         Ok(Given {
             own,
+            result_layers: self.layers.result_layers(&dir).len(),
             layers: layers.collect::<Result<_, _>>()?,
             passed: passed.map_err(PathError::Reader)?,
             ..Given::of_list(copied)
@@ -135,7 +138,9 @@ impl Given {
             all_below(root, "work".as_ref(), |path, entry| {
                 if let Some(text) = &entry.target {
                     all.push(identity_of_link(path, text));
-                } else if let Ok(opened) = root.open_file(path) {
+                } else if entry.kind == Kind::File
+                    && let Ok(opened) = root.open_file(path)
+                {
                     largest = largest.max(opened.length);
                     all.extend(keys_of(path, &opened.file).map_err(PathError::Reader)?);
                 }
@@ -174,6 +179,21 @@ impl Given {
         }
         let is_in = |layer| self.is_in_layer(layer, path, file, metadata) == Some(true);
         self.is_unchanged_copy(path, file, metadata) || self.layers.iter().any(is_in)
+    }
+
+    /// True if all at and below a path comes from the layers of the uploads. Blocks.
+    pub(crate) fn is_only_uploaded(&self, path: &Path) -> bool {
+        // A renamed directory further down could show other files under this name.
+        let Some(top) = path
+            .strip_prefix("work")
+            .ok()
+            .and_then(|it| it.iter().next())
+        else {
+            return false;
+        };
+        let mut results = self.layers.iter().take(self.result_layers);
+        (self.own.iter()).any(|own| own.lacks(&Path::new("work").join(top)))
+            && results.all(|layer| layer.lacks(top.as_ref()))
     }
 
     /// True if the attempt was given a link with this text. Blocks.

@@ -238,7 +238,7 @@ impl Layers {
         has_links
     }
 
-    fn result_layers(&self, dir: &Path) -> Vec<Layer> {
+    pub(super) fn result_layers(&self, dir: &Path) -> Vec<Layer> {
         let links = (0..RESULT_LAYERS_MAX).map(Link::Results);
         links
             .map_while(|link| self.follow(dir, link).ok())
@@ -301,8 +301,7 @@ impl Layers {
         ids: Credentials,
         is_write: bool,
     ) -> Result<View, PathError> {
-        let stack = if dir.exists() { self.of(dir) } else { None };
-        let Some(stack) = stack else {
+        let Some(stack) = self.of(dir).filter(|_| dir.exists()) else {
             return Ok(View {
                 root: Root::open(dir, ids)?,
                 overlay: None,

@@ -14,7 +14,7 @@ use model::files::published::{
     BLOCK_BYTES, PublishedEntry, PublishedFile, PublishedFolder, PublishedKind,
 };
 use model::files::tree_summary::{TreeEntry, TreeSummary};
-use safepath::{PathError, Root, as_user, escape};
+use safepath::{PathError, Root, as_user, escape, overlap};
 
 use super::tree_summary::to_millis;
 
@@ -22,6 +22,11 @@ use super::tree_summary::to_millis;
 pub(crate) const EXTENSION: &str = "published";
 /// The list, in a published folder.
 pub(crate) const LIST_PATH: &str = ".goctl-results/_kept.list";
+
+/// From so many entries on, their waits for a file server are worth several threads.
+const OVERLAPPED_ENTRIES_MIN: usize = 8;
+/// After each batch of this size, a check ends if it has found a difference.
+const OVERLAPPED_ENTRIES_MAX: usize = 1_024;
 
 /// A folder whose list is the one that the cluster has recorded.
 pub(crate) struct PublishedFiles {
@@ -96,7 +101,16 @@ impl PublishedFiles {
                 ..entry.clone()
             })
         };
-        let check_all = || self.below(top).iter().map(check).collect();
+        let check_all = || {
+            let entries = self.below(top);
+            if entries.len() < OVERLAPPED_ENTRIES_MIN {
+                return entries.iter().map(check).collect();
+            }
+            let batches = entries.chunks(OVERLAPPED_ENTRIES_MAX);
+            batches
+                .flat_map(|batch| overlap(batch, |_, entry| check(entry)))
+                .collect()
+        };
         as_user(self.root.ids(), check_all).map_err(|error| Refusal::of(&self.name(top), &error))?
     }
 

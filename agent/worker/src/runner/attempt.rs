@@ -92,6 +92,7 @@ pub(super) struct AttemptRunner {
     exit: end::ExitDetails,
     /// Set once the inputs are fetched.
     inputs: Option<staging::FetchedInputs>,
+    volumes_checked_at: Option<Instant>,
     /// Its directory was created before its turn.
     has_dirs: bool,
     /// The secrets are mounted for the runtime.
@@ -173,6 +174,7 @@ impl AttemptRunner {
             run,
             exit: Default::default(),
             inputs: None,
+            volumes_checked_at: None,
             has_dirs: false,
             secrets_mounted: false,
             pins: Default::default(),

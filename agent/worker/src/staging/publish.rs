@@ -9,6 +9,7 @@ mod receipt;
 mod record;
 mod tree;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -21,7 +22,7 @@ use safepath::limits::SCAN_MAX;
 use safepath::{CopyOptions, Entry, NewFolder, PathError, PendingSyncs, Root, as_user};
 
 use self::fetched::large_files;
-use self::record::{Record, RecordFile};
+use self::record::Record;
 use self::tree::Source;
 use super::{TRANSFER_TIMEOUT, Transfer, TransferError, describe};
 use crate::files::Durability;
@@ -40,9 +41,9 @@ const DISCARDED_SUFFIX: &str = ".discarded";
 /// An unfinished folder of this age has no writer any more.
 const ABANDONED_AGE: Duration = TRANSFER_TIMEOUT.saturating_mul(4);
 
-/// What only the daemon can open on the node. A stage then runs as the user from start to end.
+/// What only the daemon can read on the node. The steps of a stage then run as the user.
 struct OnNode<'a> {
-    file: RecordFile,
+    record: Record,
     /// Set to publish: the results, and the digest of their image.
     source: Option<(Source, &'a str)>,
     /// Set to free the node: the job directory, and its inputs if some are to be freed too.
@@ -66,9 +67,9 @@ struct TaskFolders<'a> {
 }
 
 impl OnNode<'_> {
-    fn with_record(file: RecordFile) -> Self {
+    fn with_record(record: Record) -> Self {
         OnNode {
-            file,
+            record,
             source: None,
             local_copy: None,
         }
@@ -99,12 +100,12 @@ impl Transfer {
         {
             record.packages = built.installed.packages.lines().map(String::from).collect();
         }
-        let file = RecordFile::create(&self.record_path(storage), record, self.durability);
-        let file = file.map_err(PathError::Reader).map_err(describe)?;
-        self.with_folders(Ok(OnNode::with_record(file)), |folders, own| {
+        let saved = self.save_record(storage, &record, self.durability);
+        saved.map_err(describe)?;
+        self.with_folders(Ok(OnNode::with_record(record)), |mut folders, own| {
             let now = folders.probe()?;
             folders.remove_abandoned(now);
-            publishing::prepare(folders, own)
+            publishing::prepare(&mut folders, own)
         })
     }
 
@@ -120,27 +121,37 @@ impl Transfer {
             return Ok(());
         }
         let work = self.work()?;
-        let mut file = self.open_record(storage).map_err(describe)?;
+        let mut record = self.load_record(storage).map_err(describe)?;
         // What cannot be listed only stays longer.
         let large = |path: &String| large_files(&work, path.as_ref()).unwrap_or_default();
-        file.record.fetched = paths.iter().flat_map(large).collect();
-        let saved = file.save(self.durability);
-        saved.map_err(PathError::Reader).map_err(describe)
+        record.fetched = paths.iter().flat_map(large).collect();
+        let saved = self.save_record(storage, &record, self.durability);
+        saved.map_err(describe)
     }
 
-    /// See [`publishing::publish`].
+    /// See [`publishing::begin`].
     pub(crate) fn publish(
         &self,
         storage: &AttemptDirs,
         image_digest: &str,
     ) -> Result<Publication, TransferError> {
-        let node = self.open_record(storage).and_then(|file| {
+        let node = self.load_record(storage).and_then(|record| {
             Ok(OnNode {
                 source: Some((Source::open(storage, self)?, image_digest)),
-                ..OnNode::with_record(file)
+                ..OnNode::with_record(record)
             })
         });
-        self.with_folders(node, publishing::publish)
+        let (has_written, mut folders) = self.with_folders(node, |mut folders, own| {
+            Ok((publishing::begin(&mut folders, own)?, folders))
+        })?;
+        let failed = failure_at(folders.keep_on);
+        if has_written {
+            let saved = self.save_record(storage, folders.record(), Durability::Now);
+            saved.map_err(&failed)?;
+        }
+        let own = self.assignment.fencing_token;
+        let complete = || publishing::complete(&mut folders, own, has_written);
+        as_user(&self.ids, complete).flatten().map_err(failed)
     }
 
     /// See [`publishing::settle`].
@@ -149,12 +160,12 @@ impl Transfer {
         storage: &AttemptDirs,
         is_accepted: bool,
     ) -> Result<(), TransferError> {
-        let node = self.open_record(storage).and_then(|file| {
-            let mut node = OnNode::with_record(file);
+        let node = self.load_record(storage).and_then(|record| {
+            let mut node = OnNode::with_record(record);
             if is_accepted {
                 let dir = &self.attempt_dir;
                 let mut given = Given::default();
-                if !node.file.record.fetched.is_empty() {
+                if !node.record.fetched.is_empty() {
                     given = storage.given(dir.attempt, &self.ids)?;
                 }
                 let job = storage.layers.open(&dir.dir, self.ids.clone(), true)?;
@@ -162,8 +173,8 @@ impl Transfer {
             }
             Ok(node)
         });
-        self.with_folders(node, |folders, own| {
-            publishing::settle(folders, own, is_accepted)
+        self.with_folders(node, |mut folders, own| {
+            publishing::settle(&mut folders, own, is_accepted)
         })
     }
 
@@ -171,7 +182,7 @@ impl Transfer {
     fn with_folders<'a, T: Send>(
         &'a self,
         node: Result<OnNode<'a>, PathError>,
-        work: impl FnOnce(&mut TaskFolders<'a>, FencingToken) -> Result<T, PathError> + Send,
+        work: impl FnOnce(TaskFolders<'a>, FencingToken) -> Result<T, PathError> + Send,
     ) -> Result<T, TransferError> {
         let keep_on = self
             .assignment
@@ -182,31 +193,24 @@ impl Transfer {
         let submitted_at = self.access()?.submitted_at.unwrap_or_default();
         let done = as_user(&self.ids, || {
             let folder = Path::new(&keep_on.folder);
-            self.durably(|options| {
+            let root = self.durably(|options| {
                 // Other members keep results there too. Those of this job stay closed to them.
                 options.opens_to_group = true;
-                volume.create_directories(folder, options)
+                volume.provide_subtree(folder, options)
             })?;
-            let mut folders = TaskFolders {
+            let folders = TaskFolders {
                 transfer: self,
                 keep_on,
-                root: volume.subtree(folder)?,
+                root,
                 volume,
                 node: node?,
                 prefix: format!("{}-{}-", self.assignment.attempt.task, submitted_at.0),
                 listed: None,
                 verified: None,
             };
-            work(&mut folders, self.assignment.fencing_token)
+            work(folders, self.assignment.fencing_token)
         });
-        done.flatten().map_err(|error| {
-            let cause = describe(error);
-            let place = keep_on.destination();
-            TransferError {
-                message: format!("cannot keep results in {place:.200}: {}", cause.message),
-                ..cause
-            }
-        })
+        done.flatten().map_err(failure_at(keep_on))
     }
 
     fn record_path(&self, storage: &AttemptDirs) -> PathBuf {
@@ -215,8 +219,18 @@ impl Transfer {
             .with_extension(EXTENSION)
     }
 
-    fn open_record(&self, storage: &AttemptDirs) -> Result<RecordFile, PathError> {
-        RecordFile::open(&self.record_path(storage)).map_err(PathError::Reader)
+    fn load_record(&self, storage: &AttemptDirs) -> Result<Record, PathError> {
+        Record::load(&self.record_path(storage)).map_err(PathError::Reader)
+    }
+
+    fn save_record(
+        &self,
+        storage: &AttemptDirs,
+        record: &Record,
+        durability: Durability,
+    ) -> Result<(), PathError> {
+        let saved = record.save(&self.record_path(storage), durability);
+        saved.map_err(PathError::Reader)
     }
 
     /// Runs a copy that is synced, has no limit of size, and ends with the transfer.
@@ -233,7 +247,7 @@ impl Transfer {
 
 impl TaskFolders<'_> {
     fn record(&self) -> &Record {
-        &self.node.file.record
+        &self.node.record
     }
 
     fn path(&self, folder: Folder) -> PathBuf {
@@ -320,7 +334,7 @@ impl TaskFolders<'_> {
         self.root.create_directories(&new, options)?;
         self.root.rename_directory(&new, path, options)?;
         let target = NewFolder::open(&self.root, path)?;
-        let tree = source.copy(&self.keep_on.paths, &target, options, &mut syncs)?;
+        let tree = source.copy(&self.keep_on.paths, &target, self.transfer, &mut syncs)?;
         let assignment = &self.transfer.assignment;
         let list = model::format::encode(&tree.entries);
         let receipt = receipt::write(assignment, self.record(), image_digest, &tree.entries);
@@ -333,7 +347,13 @@ impl TaskFolders<'_> {
             (WRITER_PATH, own.as_bytes()),
         ] {
             let name = Path::new(path).file_name().unwrap_or_default();
-            own_folder.create_file(name, (content, mode), options, &mut syncs)?;
+            let created = own_folder.create_file(name, (content, mode), options, &mut syncs);
+            if created.as_ref().is_err_and(is_taken) {
+                return Err(failure(format!(
+                    "the name {path} is reserved; let the job remove that from its results"
+                )));
+            }
+            created?;
         }
         own_folder.finish(None, &mut syncs)?;
         target.finish(None, &mut syncs)?;
@@ -390,9 +410,8 @@ impl Destination for TaskFolders<'_> {
     fn write(&mut self, folder: Folder) -> Result<(), PathError> {
         let path = self.path(folder);
         let written = self.transfer.durably(|options| self.fill(&path, options))?;
-        let file = &mut self.node.file;
-        file.record.written = Some(written);
-        file.save(Durability::Now).map_err(PathError::Reader)
+        self.node.record.written = Some(written);
+        Ok(())
     }
 
     fn verify(&mut self) -> Result<Publication, PathError> {
@@ -436,6 +455,21 @@ fn if_present<T>(result: Result<T, PathError>) -> Result<Option<T>, PathError> {
         Err(PathError::Missing(_)) => Ok(None),
         other => other.map(Some),
     }
+}
+
+fn failure_at(keep_on: &KeepOn) -> impl Fn(PathError) -> TransferError {
+    |error| {
+        let cause = describe(error);
+        let place = keep_on.destination();
+        TransferError {
+            message: format!("cannot keep results in {place:.200}: {}", cause.message),
+            ..cause
+        }
+    }
+}
+
+fn is_taken(error: &PathError) -> bool {
+    matches!(error, PathError::System { source, .. } if source.kind() == ErrorKind::AlreadyExists)
 }
 
 fn failure(message: String) -> PathError {

@@ -10,14 +10,14 @@ mod response;
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::io::{ErrorKind, Read};
+use std::path::{Component, Path, PathBuf};
 
 use model::files::lineage::{ResultInput, ResultSelection};
 use model::files::record::Origin;
 use model::{AttemptId, FencingToken};
 use runtime::attempt_meta::AttemptMeta;
-use safepath::{CopyOptions, PathError, Root, as_user};
+use safepath::{CopyOptions, PathError, Root};
 use transport::message::CallRequest;
 
 use self::listed::List;
@@ -285,21 +285,33 @@ impl Fetch<'_> {
     /// place cannot be used.
     fn prepare(&self, place: Place, places: &mut Places) -> Result<Result<(), String>, PathError> {
         match places.is_free(&place) {
+            Ok(true) if self.lacks_top_of(&place) => {
+                places.take_empty(place);
+                Ok(Ok(()))
+            }
             Ok(true) => {
                 let job = Root::open(&self.transfer.attempt_dir.dir, self.transfer.ids.clone())?;
-                as_user(job.ids(), || {
-                    if job.lacks(&Path::new("work").join(&place.top)) {
-                        places.take_empty(place);
-                        return Ok(Ok(()));
-                    }
-                    let top = place.top.clone();
-                    places.take(place, &job);
-                    clear(&job, &top).map(Ok)
-                })?
+                let top = place.top.clone();
+                places.take(place, &job);
+                clear(&job, &top).map(Ok)
             }
             Ok(false) => Ok(Ok(())),
             Err(reason) => Ok(Err(reason)),
         }
+    }
+
+    /// Looks only at the first name of the place, so that the daemon follows no link of the user.
+    fn lacks_top_of(&self, place: &Place) -> bool {
+        let Some(Component::Normal(name)) = place.top.components().next() else {
+            return false;
+        };
+        let found = self
+            .transfer
+            .attempt_dir
+            .work()
+            .join(name)
+            .symlink_metadata();
+        found.is_err_and(|error| error.kind() == ErrorKind::NotFound)
     }
 
     fn copy_attempt(

@@ -21,6 +21,9 @@ const BATCH_MAX: usize = 1_024;
 const BUSY_WRITES: usize = 3;
 const BUSY_PAUSE: Duration = Duration::from_millis(4);
 
+/// No other attempt waits for a removal, so it waits this long to share a commit.
+const REMOVAL_DELAY: Duration = Duration::from_millis(20);
+
 /// A change of one record.
 pub(super) enum Write {
     PutAssignments(Box<Assignment>),
@@ -47,7 +50,11 @@ impl DbWriter {
     /// more is acknowledged.
     pub(super) fn run(&mut self, receiver: &mpsc::Receiver<(Vec<Write>, Reply)>) {
         while let Ok(first) = receiver.recv() {
+            let is_removal = first.0.iter().all(|it| matches!(it, Write::Remove(_)));
             let mut batch = vec![first];
+            if is_removal {
+                batch.extend(receiver.recv_timeout(REMOVAL_DELAY));
+            }
             while batch.len() < BATCH_MAX
                 && let Ok(next) = receiver.try_recv()
             {

@@ -23,13 +23,20 @@ export function packEntry(path, content, attributes) {
   return archive(entry(path, content, attributes));
 }
 
+/** Returns a Blob with these `{ path, bytes, attributes }`, whose content is in memory. */
+export function packBytes(files) {
+  const blocks = files.flatMap(({ path, bytes, attributes }) => entry(path, bytes, attributes));
+  return archive(blocks);
+}
+
 function archive(blocks) {
   return new Blob([...blocks, new Uint8Array(2 * BLOCK_BYTES)]);
 }
 
 function entry(path, content, attributes) {
   const name = encode(`${path}\0`);
-  const blocks = [header(name, content.size, attributes), content, padding(content.size)];
+  const size = content.size ?? content.length;
+  const blocks = [header(name, size, attributes), content, padding(size)];
   if (name.length <= NAME_BYTES_MAX) return blocks;
   const longName = header(encode("././@LongLink"), name.length, { type: "L" });
   return [longName, name, padding(name.length), ...blocks];

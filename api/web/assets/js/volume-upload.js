@@ -1,13 +1,17 @@
 // Uploads files into a folder of a volume (ADR 69).
 //
+// Small files that the volume lacks are sent together, as entries that replace nothing.
 // A large file is appended to a partial file, in requests of a few seconds. It gets its name only
 // after the checksums of all its sections were compared with the local file, read again.
 
-import { packEntry } from "./tar.js";
+import { packBytes, packEntry } from "./tar.js";
 import { Failure, below, isPartial, partialName, readChecksums, unpack } from "./volume-api.js";
+import { Names } from "./volume-names.js";
 
 /** A smaller file is sent in one request. */
 const RESUMABLE_BYTES_MIN = 1 << 20;
+/** The small files in one request. */
+const BATCH_FILES_MAX = 256;
 /** The bytes in one request. They double or halve, so that it takes about the interval. */
 const PART_BYTES_MIN = 256 << 10;
 const PART_BYTES_MAX = 64 << 20;
@@ -68,12 +72,14 @@ export class Upload {
     const items = entries.map((entry) => this.#locate(entry));
     this.#totalBytes = items.reduce((sum, { file }) => sum + file.size, 0);
     const paths = new Set();
+    const names = new Names(this.folder, items.length, this.signal);
     const missing = [];
     for (const item of items) {
       const isFinished = await this.#process(item, async () => {
         item.path.split("/").forEach(checkName);
         if (paths.has(item.path)) throw new Failure("two files have this name", "Rename one.");
         paths.add(item.path);
+        if (await names.seemsMissing(item.path)) return undefined;
         const existing = await this.#compareExisting(item);
         item.replaces = existing?.version;
         return existing?.isEqual ? this.equal : undefined;
@@ -83,10 +89,57 @@ export class Upload {
     }
     const different = missing.filter(({ replaces }) => replaces).map(({ path }) => path);
     const skips = different.length > 0 && !(await this.mayReplace(different));
-    for (const item of missing) {
-      await this.#process(item, () => (skips && item.replaces ? this.skipped : this.#send(item)));
-      if (this.failed.at(-1)?.error.endsAll) return;
+    const isNew = ({ file, replaces }) => file.size < RESUMABLE_BYTES_MIN && !replaces;
+    // Chromium lists the files of a folder in any order, and a node writes neighbours together.
+    const small = missing.filter(isNew).toSorted((one, other) => (one.path < other.path ? -1 : 1));
+    const sendEach = async (items) => {
+      for (const item of items) {
+        await this.#process(item, () => (skips && item.replaces ? this.skipped : this.#send(item)));
+        if (this.failed.at(-1)?.error.endsAll) return false;
+      }
+      return true;
+    };
+    while (small.length > 0) {
+      const batch = this.#takeBatch(small);
+      if (!(await this.#sendNew(batch)) && !(await sendEach(batch))) return;
     }
+    await sendEach(missing.filter((item) => !isNew(item)));
+  }
+
+  /** Removes the first files of a list, as many as one request takes. */
+  #takeBatch(items) {
+    let bytes = 0;
+    const isBeyond = ({ file }) => (bytes += file.size) > this.#partBytes;
+    const count = items.slice(0, BATCH_FILES_MAX).findIndex(isBeyond);
+    return items.splice(0, count < 0 ? BATCH_FILES_MAX : Math.max(count, 1));
+  }
+
+  /** Returns false after a failure. Sending the files one by one then finds its cause. */
+  async #sendNew(items) {
+    this.#show(`Sending ${items[0].path}`);
+    const load = async ({ path, file }) => ({
+      path,
+      bytes: await read(file, 0, file.size),
+      attributes: { mode: FILE_MODE, modifiedMs: file.lastModified, type: "R", linkName: "new" },
+    });
+    try {
+      const archive = packBytes(await Promise.all(items.map(load)));
+      for (const item of items) item.isSent = true;
+      const started = performance.now();
+      await unpack(this.folder, archive, this.signal);
+      // A short request says little about the speed of the connection.
+      if (archive.size > this.#partBytes / 2) this.#adaptPartBytes(started);
+    } catch (error) {
+      if (error instanceof Failure) return false;
+      throw error;
+    }
+    for (const item of items) await this.#process(item, () => this.written);
+    return true;
+  }
+
+  #adaptPartBytes(started) {
+    const factor = performance.now() - started < PART_INTERVAL_MS ? 2 : 0.5;
+    this.#partBytes = Math.min(Math.max(this.#partBytes * factor, PART_BYTES_MIN), PART_BYTES_MAX);
   }
 
   #locate({ path, file }) {
@@ -149,9 +202,7 @@ export class Upload {
         const part = file.slice(offset, offset + this.#partBytes);
         const started = performance.now();
         await this.#put(item, part, { type: "R", linkName: `append ${id} ${offset}` });
-        const factor = performance.now() - started < PART_INTERVAL_MS ? 2 : 0.5;
-        const bytes = Math.max(this.#partBytes * factor, PART_BYTES_MIN);
-        if (part.size === this.#partBytes) this.#partBytes = Math.min(bytes, PART_BYTES_MAX);
+        if (part.size === this.#partBytes) this.#adaptPartBytes(started);
         return part.size;
       });
     }
@@ -160,7 +211,7 @@ export class Upload {
 
   /** Sends the entry that gives a file its name, unless the user keeps a file that has appeared. */
   #commit(item, content, attributes) {
-    let isSent = false;
+    let isSent = item.isSent ?? false;
     return this.#retry(async () => {
       // An earlier try may have succeeded, and only its response be lost.
       const existing = await this.#compareExisting(item, isSent ? undefined : item.replaces);

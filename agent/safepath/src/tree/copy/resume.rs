@@ -26,6 +26,8 @@ use crate::tree::sync::sync_file;
 
 /// The type of the tar entries whose link name is a [`Resumption`].
 pub(super) const ENTRY_TYPE: u8 = b'R';
+/// The link name of such an entry that is an ordinary file, but must replace nothing.
+pub(super) const NEW_FILE: &[u8] = b"new";
 /// The name of a partial file has hexadecimal digits between these.
 const PREFIX: &str = ".go-copy-";
 const SUFFIX: &str = ".part";

@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use super::attributes::{MODE_MASK, undo_umask_of_directory};
 use super::{
     CREATE_FLAGS, CopyOptions, FILE_MODE, MOUNT_CROSSING, Method, Root, Target, TemporaryName,
-    error_of,
+    create_directories, error_of,
 };
 use crate::entry::modified;
 use crate::error::PathError;
@@ -62,6 +62,22 @@ impl Root {
             Ok(tree) => Ok(Some(tree)),
             Err(Errno::NOENT) => Ok(None),
             Err(errno) => Err(locate_error(self.fd(), path, errno, MOUNT_CROSSING)),
+        })
+    }
+
+    /// Like [`Root::subtree`], after [`Root::create_directories`].
+    ///
+    /// # Errors
+    /// As [`Root::copy_stream`].
+    pub fn provide_subtree(
+        &self,
+        path: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<Root, PathError> {
+        let parsed = RelativePath::parse(path.as_os_str().as_bytes())?;
+        self.as_user(|| match create_directories(self.fd(), parsed, options)? {
+            DirFd::Owned(dir) => Ok(Root::of(dir, self.ids.clone()).across_mounts()),
+            DirFd::Borrowed(_) => self.subtree(path),
         })
     }
 

@@ -18,6 +18,7 @@ pub(super) struct SmallFile {
     pub(super) content: Vec<u8>,
     pub(super) mode: u32,
     pub(super) modified: Option<SystemTime>,
+    pub(super) replaces: bool,
 }
 
 /// Files of one directory that are not written yet.
@@ -60,7 +61,7 @@ impl SmallFiles {
                 dir: DirFd::Borrowed(parent.as_fd()),
                 name: path.split()?.1,
                 path,
-                replaces: true,
+                replaces: file.replaces,
             };
             let options = &mut CopyOptions {
                 temporary_name: &format!("{temporary_name}-{thread}"),
@@ -71,8 +72,9 @@ impl SmallFiles {
             };
             target.write_file(&file.content[..], Some(file.mode), file.modified, options)
         });
-        results.into_iter().collect::<Result<(), _>>()?;
-        options.sync_directory(parent.as_fd(), &first.path)
+        // After an error, the other files have their names all the same.
+        let synced = options.sync_directory(parent.as_fd(), &first.path);
+        results.into_iter().collect::<Result<(), _>>().and(synced)
     }
 }
 

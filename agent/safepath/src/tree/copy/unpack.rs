@@ -145,6 +145,12 @@ impl Root {
         let path = RelativePath::parse(&path)?;
         let header = entry.header();
         let mut entry_type = header.entry_type();
+        let has_instruction = is_resumable && entry_type.as_byte() == resume::ENTRY_TYPE;
+        let is_new =
+            has_instruction && header.link_name_bytes().as_deref() == Some(resume::NEW_FILE);
+        if is_new {
+            entry_type = EntryType::Regular;
+        }
         let is_overlapped = options.is_durable
             && entry_type == EntryType::Regular
             && entry.size() <= SMALL_FILE_BYTES_MAX;
@@ -153,7 +159,7 @@ impl Root {
         }
         self.leave_folders(folders, path.bytes());
         let mut resumption = None;
-        if is_resumable && entry_type.as_byte() == resume::ENTRY_TYPE {
+        if has_instruction && !is_new {
             resumption = Some(Resumption::decode(header, path)?);
             entry_type = EntryType::Regular;
         }
@@ -191,13 +197,15 @@ impl Root {
                         content: Vec::new(),
                         mode,
                         modified,
+                        replaces: !is_new,
                     };
                     content
                         .read_to_end(&mut file.content)
                         .map_err(PathError::Reader)?;
                     return files.add(file, options);
                 }
-                let target = Target::create_parents(self.fd(), path, options)?;
+                let mut target = Target::create_parents(self.fd(), path, options)?;
+                target.replaces = !is_new;
                 match resumption {
                     Some(resumption) => {
                         target.resume(resumption, content, mode, modified, options)?

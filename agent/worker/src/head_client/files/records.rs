@@ -6,7 +6,7 @@ mod published;
 mod tests;
 
 use std::ffi::OsStr;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -249,19 +249,20 @@ impl Writer {
                 continue;
             };
             let opened = file.and_then(|file| {
-                let mut section = whole(&file)?;
+                let metadata = file.metadata()?;
+                let mut section = whole(&metadata)?;
                 section.offset = match (self.resumed_offset(name), query.tail) {
                     (Some(offset), _) => offset,
                     (None, Some(tail)) => start_of_tail(&file, section.size, tail)?,
                     (None, None) => 0,
                 };
-                Ok((file, section))
+                Ok((file, metadata, section))
             });
             let sent = match opened {
-                Ok((file, section)) if query.with_attributes && is_in_directory => self
-                    .describe_file(&file)
+                Ok((file, metadata, section)) if query.with_attributes && is_in_directory => self
+                    .describe(|| attributes::of_file(&metadata))
                     .and_then(|()| self.sections(name, &file, section)),
-                Ok((file, section)) if section.offset < section.size => {
+                Ok((file, _, section)) if section.offset < section.size => {
                     self.sections(name, &file, section)
                 }
                 Ok(_) => Ok(()),
@@ -287,12 +288,12 @@ impl Writer {
         let limit = (LISTED_MAX / dir.components().count().max(1).pow(2)).max(PAGE_MAX);
         let mut after = None;
         loop {
-            let mut page = match root.list_many(dir, after.as_deref(), limit) {
-                Ok(page) => page,
+            let (mut page, mode) = match root.list_with_mode(dir, after.as_deref(), limit) {
+                Ok(listed) => listed,
                 Err(error) => return self.inaccessible(root, dir, &error),
             };
             if !work.is_empty() && dir.components().count() > 1 {
-                allowed &= allowed_by_folder(page.mode);
+                allowed &= allowed_by_folder(mode);
             }
             for entry in &page.entries {
                 let path = dir.join(&entry.name);
@@ -346,6 +347,9 @@ impl Writer {
         if !is_listed(self, path, target) {
             return Ok(());
         }
+        // Else each task of an array would cost a look at all files of its upload.
+        let is_untouched = self.query.only_written
+            && (self.given.iter()).any(|given| given.is_only_uploaded(path));
         let is_given = |path: &Path, entry: &Entry| {
             Ok(self.keep_alive().is_ok()
                 && match entry.kind == Kind::File {
@@ -356,7 +360,7 @@ impl Writer {
                     false => is_listed(self, path, entry.target.as_deref()),
                 })
         };
-        if target.is_none() && !all_below(root, path, is_given).unwrap_or(false) {
+        if target.is_none() && !is_untouched && !all_below(root, path, is_given).unwrap_or(false) {
             return Ok(());
         }
         self.push(
@@ -474,9 +478,11 @@ impl Writer {
     }
 
     fn file(&mut self, path: &Path, file: &File, allowed: u32) -> Result<(), Closed> {
-        if let Some(given) = &self.given
-            && let Ok(metadata) = file.metadata()
-        {
+        let metadata = match file.metadata() {
+            Ok(metadata) => metadata,
+            Err(error) => return self.unreadable(path, &error),
+        };
+        if let Some(given) = &self.given {
             let is_input = given.contains(path, file, &metadata);
             let origin = given.origin(path, file, &metadata);
             let is_earlier_upload =
@@ -503,7 +509,7 @@ impl Writer {
                 return self.push(path, RecordKind::Omitted);
             }
         }
-        match whole(file) {
+        match whole(&metadata) {
             Ok(section) if self.query.extent != Extent::Content => {
                 self.push(path, RecordKind::File(section))
             }
@@ -604,8 +610,7 @@ fn relative_target(link: &Path, target: &Path, work: &[PathBuf]) -> Option<PathB
 }
 
 /// The section that begins a file, without its length.
-fn whole(file: &File) -> io::Result<Section> {
-    let metadata = file.metadata()?;
+fn whole(metadata: &Metadata) -> io::Result<Section> {
     let modified = metadata
         .modified()?
         .duration_since(UNIX_EPOCH)

@@ -1,15 +1,18 @@
 //! Gives an attempt back if the node no longer has what it was placed for, and enforces its share
 //! of a GPU.
 
+use std::time::Duration;
+
 use agent_core::next_action::Action;
 use agent_core::outcome::AttemptOutcome;
 use model::jobs::assignment::NotStarted;
 use model::jobs::attempt::Outcome;
+use tokio::time::Instant;
 
 use super::AttemptRunner;
 
 /// After inputs that take longer, the volumes are checked again.
-const RECENT_CHECK_MILLIS: u64 = 1_000;
+const RECENT_CHECK: Duration = Duration::from_secs(1);
 
 impl AttemptRunner {
     /// True if [`AttemptRunner::check_availability`] must precede an action.
@@ -24,11 +27,10 @@ impl AttemptRunner {
                 .volume_uses()
                 .any(|(_, is_transfer)| is_transfer);
         }
-        // It was checked just before the inputs, and is again before each transfer.
+        // Each transfer checks its volume again.
         if *action == Action::Create
             && self.assignment.mounts.is_empty()
-            && self.inputs.is_some()
-            && self.input_millis() < RECENT_CHECK_MILLIS
+            && (self.volumes_checked_at).is_some_and(|at| at.elapsed() < RECENT_CHECK)
         {
             return false;
         }
@@ -67,6 +69,7 @@ impl AttemptRunner {
                     .map_err(given_back)?;
                 let created = watcher.provide_dirs(assignment, options.default_ids).await;
                 created.map_err(|reason| AttemptOutcome::new(Outcome::StartFailed, reason))?;
+                self.volumes_checked_at = Some(Instant::now());
             } else {
                 self.registration = watcher
                     .admit(assignment, &self.attempt_dir)

@@ -399,9 +399,7 @@ impl AttemptRunner {
         let mut settled = pin!(async {
             // Cannot fail: the entry that owns the sender is removed last.
             let _ = exit_acked.wait_for(|acked| *acked).await;
-            let has_tried = self.settle_publication().await;
-            drop(local_copy);
-            has_tried
+            self.settle_publication().await
         });
         let is_settled = has_published && timeout(SETTLE_TIME, &mut settled).await.is_ok();
         if is_measured {
@@ -413,6 +411,8 @@ impl AttemptRunner {
             let (shared, dir) = (self.shared.clone(), self.attempt_dir.clone());
             let _ = spawn_blocking(move || shared.disk_usage.measure_again(&dir)).await;
         }
+        // The next task needs the quota too.
+        drop(local_copy);
     }
 
     pub(super) async fn clean_up(&mut self) -> Result<(), StateDbError> {

@@ -1,11 +1,8 @@
 //! What a node knows of the folder of an attempt. With it, publishing needs no head.
-//!
-//! Each line of its file is one version, and the last complete one counts. So a thread of the user
-//! can add a version to the open file. All functions block.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, ErrorKind, Read, Write};
+use std::fs::{self, File};
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -13,7 +10,7 @@ use model::files::published::Publication;
 use serde::{Deserialize, Serialize};
 
 use super::fetched::Fetched;
-use crate::files::Durability;
+use crate::files::{Durability, write_durably};
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -29,66 +26,22 @@ pub(super) struct Record {
     pub(super) written: Option<Publication>,
 }
 
-pub(super) struct RecordFile {
-    file: File,
-    pub(super) record: Record,
-}
+impl Record {
+    /// Blocks.
+    pub(super) fn load(path: &Path) -> io::Result<Record> {
+        Ok(serde_json::from_slice(&fs::read(path)?)?)
+    }
 
-impl RecordFile {
-    pub(super) fn create(
-        path: &Path,
-        record: Record,
-        durability: Durability,
-    ) -> io::Result<RecordFile> {
-        let mut options = File::options();
-        let file = options.append(true).create(true).mode(0o600).open(path)?;
-        let mut created = RecordFile { file, record };
-        created.save(durability)?;
-        if durability == Durability::Now {
-            File::open(path.parent().ok_or(ErrorKind::InvalidFilename)?)?.sync_all()?;
+    /// Blocks. Before its start, a task that is interrupted writes it anew.
+    pub(super) fn save(&self, path: &Path, durability: Durability) -> io::Result<()> {
+        let json = serde_json::to_vec(self)?;
+        match durability {
+            Durability::Now => write_durably(path, &json),
+            Durability::WithTask => {
+                let mut options = File::options();
+                options.write(true).create(true).truncate(true).mode(0o600);
+                options.open(path)?.write_all(&json)
+            }
         }
-        Ok(created)
-    }
-
-    pub(super) fn open(path: &Path) -> io::Result<RecordFile> {
-        let mut file = File::options().read(true).append(true).open(path)?;
-        let mut lines = Vec::new();
-        file.read_to_end(&mut lines)?;
-        let mut versions = lines.rsplit(|byte| *byte == b'\n');
-        let last = versions.find_map(|json| serde_json::from_slice(json).ok());
-        let record = last.ok_or_else(|| io::Error::other("the node has lost its record"))?;
-        Ok(RecordFile { file, record })
-    }
-
-    pub(super) fn save(&mut self, durability: Durability) -> io::Result<()> {
-        // The last line may be incomplete.
-        let mut line = vec![b'\n'];
-        serde_json::to_writer(&mut line, &self.record)?;
-        self.file.write_all(&line)?;
-        durability.sync(&self.file)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn last_complete_version_counts() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("record");
-        let of_0_4_0 =
-            r#"{"label":"first","sample":"","row":{},"packages":[],"fetched":[],"written":null}"#;
-        std::fs::write(&path, of_0_4_0).unwrap();
-        let mut label = String::from("first");
-        for next in ["second", "third\n"] {
-            let mut opened = RecordFile::open(&path).unwrap();
-            assert_eq!(opened.record.label, label);
-            label = next.into();
-            opened.record.label.clone_from(&label);
-            opened.save(Durability::Now).unwrap();
-            opened.file.write_all(b"\n{\"label\":\"torn").unwrap();
-        }
-        assert_eq!(RecordFile::open(&path).unwrap().record.label, label);
     }
 }

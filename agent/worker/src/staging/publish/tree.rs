@@ -4,18 +4,19 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::fs::Metadata;
-use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
-use model::files::published::{Amount, PublishedEntry, PublishedKind};
+use model::files::published::{Amount, PublishedEntry, PublishedFile, PublishedKind};
 use model::files::record::{SCRIPT_PATH, allowed_by_folder};
 use safepath::limits::SCAN_MAX;
-use safepath::{CopyOptions, Entry, Kind, NewFolder, OpenedFile, PathError, PendingSyncs, Root};
+use safepath::{
+    BATCH_FILES_MAX, CopyOptions, Entry, Kind, NewFolder, PathError, PendingSyncs, Root, overlap,
+};
 
-use super::failure;
 use super::hashing::while_hashing;
+use super::{failure, is_taken};
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::given::Given;
 use crate::files::published::in_folder;
@@ -28,6 +29,8 @@ use crate::staging::links::{Links, Treatment, check_kept};
 const LIST_BYTES_MAX: usize = 128 << 20;
 /// What an entry takes besides its path.
 const ENTRY_BYTES: usize = 64;
+/// Files up to this size are written at the same time, since they mostly wait for the server.
+const OVERLAPPED_BYTES_MAX: u64 = 1 << 20;
 
 /// The directory of an attempt, and what tells its inputs from its results.
 pub(super) struct Source {
@@ -40,8 +43,6 @@ pub(super) struct Source {
     passes_on: bool,
 }
 
-type Opened = (OpenedFile, Metadata);
-
 /// What was copied.
 pub(super) struct Tree {
     pub(super) entries: Vec<PublishedEntry>,
@@ -50,10 +51,17 @@ pub(super) struct Tree {
     pub(super) readers: u32,
 }
 
-struct Copier<'a, 'o> {
+/// A regular file, after a thread has dealt with it.
+enum Written {
+    Input,
+    /// With the time that it has got.
+    File(PublishedFile, SystemTime, PendingSyncs),
+}
+
+struct Copier<'a> {
     source: &'a Source,
     tops: Vec<PathBuf>,
-    options: &'a mut CopyOptions<'o>,
+    transfer: &'a Transfer,
     tree: Tree,
     list_bytes: usize,
     links: Links<'a>,
@@ -72,6 +80,17 @@ impl Found<'_> {
     /// Its name in the copy.
     fn name(&self) -> &OsStr {
         self.to.file_name().unwrap_or_default()
+    }
+
+    /// Explains an error of its creation.
+    fn explain(&self, error: PathError) -> PathError {
+        if !is_taken(&error) {
+            return error;
+        }
+        failure(format!(
+            "the volume takes {} for the name of another file; let the job rename one",
+            in_folder(self.to).display()
+        ))
     }
 }
 
@@ -95,14 +114,14 @@ impl Source {
         &self,
         paths: &[String],
         target: &NewFolder,
-        options: &mut CopyOptions<'_>,
+        transfer: &Transfer,
         syncs: &mut PendingSyncs,
     ) -> Result<Tree, PathError> {
         let work = Path::new("work");
         let mut copier = Copier {
             source: self,
             tops: paths.iter().map(|path| work.join(path)).collect(),
-            options,
+            transfer,
             tree: Tree {
                 entries: Vec::new(),
                 amount: Amount::default(),
@@ -122,58 +141,95 @@ impl Source {
         Ok(copier.tree)
     }
 
-    /// True for a file, a link or a mounted folder that the job has got and not changed. Also
-    /// returns a file that it has opened to tell that.
-    fn examine(&self, path: &Path, entry: &Entry) -> Result<(bool, Option<Opened>), PathError> {
-        let mut folders = in_folder(path).ancestors();
-        if path == Path::new(SCRIPT_PATH) || folders.any(|place| self.mounted.contains(place)) {
-            return Ok((true, None));
+    /// True for a file, a link or a mounted folder that the job has got and not changed.
+    fn is_input(&self, path: &Path, entry: &Entry) -> Result<bool, PathError> {
+        if self.is_input_by_place(path) {
+            return Ok(true);
         }
         if let Some(text) = &entry.target {
             let is_uploaded = self
                 .uploaded
                 .iter()
                 .any(|all| all.has_entry(path, Some(text)));
-            let is_input = is_uploaded || !self.passes_on && self.given.has_link(path, text);
-            return Ok((is_input, None));
+            return Ok(is_uploaded || !self.passes_on && self.given.has_link(path, text));
         }
         if entry.kind != Kind::File {
-            return Ok((false, None));
+            return Ok(false);
         }
-        let (opened, metadata) = self.open_file(path)?;
-        let is_input = self.given.contains(path, &opened.file, &metadata);
-        Ok((is_input, Some((opened, metadata))))
+        let file = self.job.open_file(path)?.file;
+        let metadata = file.metadata().map_err(PathError::Reader)?;
+        Ok(self.given.contains(path, &file, &metadata))
     }
 
-    fn open_file(&self, path: &Path) -> Result<Opened, PathError> {
-        let opened = self.job.open_file(path)?;
+    fn is_input_by_place(&self, path: &Path) -> bool {
+        let mut folders = in_folder(path).ancestors();
+        path == Path::new(SCRIPT_PATH) || folders.any(|place| self.mounted.contains(place))
+    }
+
+    /// Copies a regular file. It leaves out an input, unless a link has led to that: a job that
+    /// links an input into its results wants it there.
+    fn write_file(
+        &self,
+        found: Found<'_>,
+        is_linked: bool,
+        into: &NewFolder,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<Written, PathError> {
+        let mut is_input = self.is_input_by_place(found.from);
+        if is_input && !is_linked {
+            return Ok(Written::Input);
+        }
+        let opened = self.job.open_file(found.from)?;
         let metadata = opened.file.metadata().map_err(PathError::Reader)?;
-        Ok((opened, metadata))
+        is_input = is_input || self.given.contains(found.from, &opened.file, &metadata);
+        if is_input && !is_linked {
+            return Ok(Written::Input);
+        }
+        let mut syncs = PendingSyncs::default();
+        let mut modified = opened.modified;
+        let mut file = while_hashing(&opened, |content| {
+            let original = (content, found.entry.mode, modified);
+            let copied = into.copy_file(found.name(), original, options, &mut syncs);
+            modified = copied.map_err(|error| found.explain(error))?;
+            Ok(())
+        })?;
+        file.origin = self.given.origin(found.from, &opened.file, &metadata);
+        file.is_uploaded = is_input
+            || file.origin.is_some_and(|origin| origin.is_uploaded)
+            || (self.uploaded.iter()).any(|all| all.has_content(&opened.file, file.size));
+        Ok(Written::File(file, modified, syncs))
     }
 
     fn has_inputs(&self, path: &Path, entry: &Entry) -> Result<bool, PathError> {
-        let is_result = |path: &Path, entry: &Entry| Ok(!self.examine(path, entry)?.0);
+        let is_result = |path: &Path, entry: &Entry| Ok(!self.is_input(path, entry)?);
         Ok(!is_result(path, entry)?
             || entry.kind == Kind::Directory && !all_below(&self.job, path, is_result)?)
     }
 }
 
-impl Copier<'_, '_> {
+impl Copier<'_> {
     /// The depth is limited, because a root rejects paths with too many components.
     fn copy_children(&mut self, folder: Found<'_>, into: &NewFolder) -> Result<(), PathError> {
-        for entry in &self
-            .source
-            .job
-            .list_many(folder.from, None, SCAN_MAX)?
-            .entries
-        {
-            let to = &folder.to.join(&entry.name);
-            if self.is_kept(to) || self.tops.iter().any(|top| top.starts_with(to)) {
-                let from = &folder.from.join(&entry.name);
-                self.copy(Found { from, to, entry }, into)?;
+        let page = self.source.job.list_many(folder.from, None, SCAN_MAX)?;
+        let paths = Vec::from_iter(page.entries.iter().map(|entry| {
+            (
+                folder.from.join(&entry.name),
+                folder.to.join(&entry.name),
+                entry,
+            )
+        }));
+        let mut small_files = Vec::new();
+        for (from, to, entry) in &paths {
+            let found = Found { from, to, entry };
+            let is_kept = self.is_kept(to);
+            if is_kept && entry.kind == Kind::File && entry.size <= OVERLAPPED_BYTES_MAX {
+                small_files.push(found);
+            } else if is_kept || self.tops.iter().any(|top| top.starts_with(to)) {
+                self.copy_files(&std::mem::take(&mut small_files), into)?;
+                self.copy(found, into)?;
             }
         }
-        Ok(())
+        self.copy_files(&small_files, into)
     }
 
     fn is_kept(&self, path: &Path) -> bool {
@@ -181,36 +237,26 @@ impl Copier<'_, '_> {
     }
 
     fn copy(&mut self, found: Found<'_>, into: &NewFolder) -> Result<(), PathError> {
-        let (is_input, opened) = self.source.examine(found.from, found.entry)?;
         let is_kept = self.is_kept(found.to);
-        // A job that links an input into its results wants it there.
-        if is_input && is_kept && !self.links.is_following() {
+        if is_kept && found.entry.kind == Kind::File {
+            return self.copy_files(&[found], into);
+        }
+        let is_input = is_kept && self.source.is_input(found.from, found.entry)?;
+        if is_input && !self.links.is_following() {
             return self.add(found, PublishedKind::Input);
         }
-        let copied = match (found.entry.kind, &found.entry.target) {
+        match (found.entry.kind, &found.entry.target) {
             (Kind::Directory, _) => self.copy_folder(found, into),
             (_, Some(text)) => self.copy_link(found, text.as_ref(), into),
-            (Kind::File, _) if is_kept => {
-                let opened = opened.map_or_else(|| self.source.open_file(found.from), Ok)?;
-                self.copy_file(found, &opened, is_input, into)
-            }
             (Kind::Other, _) if is_kept => self.add(found, PublishedKind::Special),
             _ => Ok(()),
-        };
-        if copied.as_ref().is_err_and(is_taken) {
-            return Err(failure(format!(
-                "the volume takes {} for the name of another file; let the job rename one",
-                in_folder(found.to).display()
-            )));
         }
-        copied
     }
 
     fn copy_folder(&mut self, folder: Found<'_>, into: &NewFolder) -> Result<(), PathError> {
         let mode = folder.entry.mode;
-        // The caller may have given up.
-        (self.options.reserve)(0).map_err(PathError::Reader)?;
-        let copy = into.create_folder(folder.name(), mode)?;
+        let copy = into.create_folder(folder.name(), mode);
+        let copy = copy.map_err(|error| folder.explain(error))?;
         self.add(folder, PublishedKind::Directory)?;
         let first = self.tree.entries.len();
         self.copy_children(folder, &copy)?;
@@ -270,32 +316,40 @@ impl Copier<'_, '_> {
     ) -> Result<(), PathError> {
         let is_in_folder = self.is_kept(link.to) && self.tops.iter().all(|top| top != link.to);
         check_kept(link.from, text, link.from != link.to, is_in_folder)?;
-        into.create_link(link.name(), text)?;
+        let created = into.create_link(link.name(), text);
+        created.map_err(|error| link.explain(error))?;
         self.add(
             link,
             PublishedKind::Link(text.as_os_str().as_bytes().into()),
         )
     }
 
-    fn copy_file(
+    fn copy_files(&mut self, files: &[Found<'_>], into: &NewFolder) -> Result<(), PathError> {
+        let (source, transfer) = (self.source, self.transfer);
+        let is_linked = self.links.is_following();
+        for batch in files.chunks(BATCH_FILES_MAX) {
+            let all = overlap(batch, |_, found| {
+                transfer.durably(|options| source.write_file(*found, is_linked, into, options))
+            });
+            for (found, written) in batch.iter().zip(all) {
+                match written? {
+                    Written::Input => self.add(*found, PublishedKind::Input)?,
+                    Written::File(file, modified, syncs) => {
+                        self.syncs.append(syncs)?;
+                        self.add_file(*found, file, modified)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_file(
         &mut self,
         found: Found<'_>,
-        (opened, metadata): &Opened,
-        is_input: bool,
-        into: &NewFolder,
+        file: PublishedFile,
+        modified: SystemTime,
     ) -> Result<(), PathError> {
-        let source = self.source;
-        let mut modified = opened.modified;
-        let mut file = while_hashing(opened, |content| {
-            let original = (content, found.entry.mode, modified);
-            modified = into.copy_file(found.name(), original, self.options, self.syncs)?;
-            Ok(())
-        })?;
-        file.origin = source.given.origin(found.from, &opened.file, metadata);
-        file.is_uploaded = is_input
-            || file.origin.is_some_and(|origin| origin.is_uploaded)
-            || (source.uploaded.iter()).any(|all| all.has_content(&opened.file, file.size));
-
         self.tree.readers &= found.entry.mode;
         self.tree.amount.files += 1;
         self.tree.amount.bytes += file.size;
@@ -310,6 +364,8 @@ impl Copier<'_, '_> {
     }
 
     fn add(&mut self, found: Found<'_>, kind: PublishedKind) -> Result<(), PathError> {
+        // Fails if the transfer was aborted.
+        self.transfer.count(&mut 0, 0).map_err(PathError::Reader)?;
         let path = found.to.as_os_str().as_bytes();
         let link_bytes = found.entry.target.as_ref().map_or(0, |text| text.len());
         self.list_bytes += ENTRY_BYTES + path.len() + link_bytes;
@@ -327,9 +383,4 @@ impl Copier<'_, '_> {
         });
         Ok(())
     }
-}
-
-/// True if something was not created because its name exists.
-fn is_taken(error: &PathError) -> bool {
-    matches!(error, PathError::System { source, .. } if source.kind() == ErrorKind::AlreadyExists)
 }

@@ -86,9 +86,11 @@ impl Fetch<'_> {
         work: &Root,
         may_link: bool,
     ) -> Result<bool, TransferError> {
+        let mut unchecked = Vec::new();
         let mut missing = Vec::new();
         for some in results.chunks(OPEN_SOURCES_MAX) {
             for result in self.copy_uncovered(input, some, work, may_link)? {
+                unchecked.push(result);
                 let written = input.written;
                 if self.copy_from_layers(input, result, work).is_none() {
                     // A copy may have failed halfway.
@@ -102,9 +104,11 @@ impl Fetch<'_> {
             let indices = IndexSet::from_iter(some.iter().map(|result| result.index));
             self.fetch_tasks(input, &indices, work)?;
         }
-        let is_as_listed =
-            |result: &ListedResult| summary(work, place_of(result)) == Some(result.summary);
-        as_user(work.ids(), || results.iter().all(is_as_listed)).map_err(describe_fetch)
+        if unchecked.is_empty() {
+            return Ok(true);
+        }
+        let are_as_listed = || unchecked.iter().all(|result| is_as_listed(work, result));
+        as_user(work.ids(), are_as_listed).map_err(describe_fetch)
     }
 
     /// Undoes [`Fetch::store`].
@@ -167,7 +171,7 @@ impl Fetch<'_> {
                 true => work.link_from(source, from, place_of(result), options),
                 false => work.copy_from(source, from, place_of(result), options),
             };
-            copied.is_ok()
+            copied.is_ok() && is_as_listed(work, result)
         };
         let mut written_max = input.written;
         let others = self.counted(input, |options| {
@@ -247,6 +251,10 @@ impl Place {
             top,
         }
     }
+}
+
+fn is_as_listed(work: &Root, result: &ListedResult) -> bool {
+    summary(work, place_of(result)) == Some(result.summary)
 }
 
 pub(super) fn place_of(result: &ListedResult) -> &Path {
