@@ -20,7 +20,7 @@ const READ_BYTES_MAX: u64 = 256 << 10;
 /// What each entry of a folder counts besides its content.
 const ENTRY_BYTES: u64 = 4 << 10;
 /// A file can be written again without a new ctime for at most so long.
-const TICK: Duration = Duration::from_secs(2);
+pub(super) const TICK: Duration = Duration::from_secs(2);
 /// The entries of [`CONTENTS`]. Beyond these, it begins anew.
 const CONTENTS_MAX: usize = 900_000;
 

@@ -1,11 +1,13 @@
 //! Reads a published folder, and refuses what differs from its list (ADR 67). All functions block.
 
+use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agent_core::error_chain::error_chain;
@@ -16,6 +18,7 @@ use model::files::published::{
 use model::files::tree_summary::{TreeEntry, TreeSummary};
 use safepath::{PathError, Root, as_user, escape, overlap};
 
+use super::fingerprint::TICK;
 use super::tree_summary::to_millis;
 
 /// The extension of the file beside a job directory that says what its attempt publishes.
@@ -28,11 +31,21 @@ const OVERLAPPED_ENTRIES_MIN: usize = 8;
 /// After each batch of this size, a check ends if it has found a difference.
 const OVERLAPPED_ENTRIES_MAX: usize = 1_024;
 
+/// The entries of [`VERIFIED`]. Beyond these, it begins anew.
+const VERIFIED_MAX: usize = 100_000;
+
+/// The files that had their listed digest when they had this stamp.
+static VERIFIED: LazyLock<Mutex<HashSet<Verified>>> = LazyLock::new(Mutex::default);
+
+type Verified = (Stamp, [u8; 32]);
+
 /// A folder whose list is the one that the cluster has recorded.
 pub(crate) struct PublishedFiles {
     pub(crate) folder: PublishedFolder,
     pub(crate) root: Root,
     entries: Vec<PublishedEntry>,
+    /// If set, a file with a later ctime is read, whatever its time of modification.
+    trusted_until: Option<SystemTime>,
 }
 
 /// Why a published path is not delivered. Each message names it.
@@ -55,10 +68,33 @@ pub(crate) struct Content<'a> {
     file: File,
     /// Its time on the volume.
     modified_ms: u64,
+    stamp: Stamp,
     listed: &'a PublishedFile,
     /// The position of the bytes that follow `ready`.
     offset: u64,
     ready: Bytes,
+}
+
+/// Differs after each change of a file.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Stamp {
+    device: u64,
+    inode: u64,
+    changed_at: SystemTime,
+}
+
+impl Stamp {
+    fn of(file: &Metadata) -> Stamp {
+        let seconds = file.ctime().try_into().unwrap_or(0);
+        let since = Duration::new(seconds, file.ctime_nsec().try_into().unwrap_or(0));
+        Stamp {
+            device: file.dev(),
+            inode: file.ino(),
+            changed_at: UNIX_EPOCH
+                .checked_add(since)
+                .unwrap_or_else(SystemTime::now),
+        }
+    }
 }
 
 impl PublishedFiles {
@@ -81,8 +117,17 @@ impl PublishedFiles {
         Ok(PublishedFiles {
             folder: folder.clone(),
             root,
+            trusted_until: None,
             entries: entries.map_err(|error| Refusal::Failed(format!("{name}: {error}")))?,
         })
+    }
+
+    /// For a program that will read the files in place, where nothing verifies their blocks. The
+    /// list was written after all of them, so a later ctime tells of a change even with the old
+    /// size and time.
+    pub(crate) fn with_ctimes(mut self) -> Result<PublishedFiles, PathError> {
+        self.trusted_until = Some(self.root.metadata(LIST_PATH.as_ref())?.modified);
+        Ok(self)
     }
 
     /// The entries at and below a path in the directory of the attempt.
@@ -122,8 +167,11 @@ impl PublishedFiles {
             PublishedKind::Input | PublishedKind::Special => {}
             PublishedKind::File(file) => {
                 let mut content = self.read(entry, file, 0)?;
+                let changed_at = content.stamp.changed_at;
                 if !is_same_time(entry.modified_ms, content.modified_ms) {
-                    while !content.next(BLOCK_BYTES)?.is_empty() {}
+                    content.verify()?;
+                } else if self.trusted_until.is_some_and(|time| changed_at > time) {
+                    content.verify_once()?;
                 }
                 return Ok(content.modified_ms);
             }
@@ -168,6 +216,7 @@ impl PublishedFiles {
             name,
             file,
             modified_ms: found.modified().map_or(0, to_millis),
+            stamp: Stamp::of(&found),
             listed,
             offset,
             ready: Bytes::new(),
@@ -186,6 +235,28 @@ impl Content<'_> {
             self.read_block()?;
         }
         Ok(self.ready.split_to(limit.min(self.ready.len())))
+    }
+
+    fn verify(&mut self) -> Result<(), Refusal> {
+        while !self.next(BLOCK_BYTES)?.is_empty() {}
+        Ok(())
+    }
+
+    /// After a move or a `chmod -R`, all files have a new ctime, and many tasks may take them.
+    fn verify_once(&mut self) -> Result<(), Refusal> {
+        let verified = || VERIFIED.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = (self.stamp, self.listed.digest.0);
+        if verified().contains(&key) {
+            return Ok(());
+        }
+        let is_settled = (self.stamp.changed_at.elapsed()).is_ok_and(|age| age > TICK);
+        self.verify()?;
+        let mut verified = verified();
+        if verified.len() == VERIFIED_MAX {
+            verified.clear();
+        }
+        verified.extend(is_settled.then_some(key));
+        Ok(())
     }
 
     fn read_block(&mut self) -> Result<(), Refusal> {

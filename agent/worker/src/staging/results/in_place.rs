@@ -177,8 +177,15 @@ impl Fetch<'_> {
     ) -> Option<(PublishedFiles, Vec<PublishedEntry>)> {
         let folder = result.published.as_ref()?;
         let volume = self.transfer.volume(&folder.volume, false).ok()?;
-        let files = PublishedFiles::open(&volume, folder).ok()?;
-        let found = files.check_below(top).ok()?;
+        let checked = as_user(volume.ids(), || {
+            let files = PublishedFiles::open(&volume, folder)
+                .ok()?
+                .with_ctimes()
+                .ok()?;
+            let found = files.check_below(top).ok()?;
+            Some((files, found))
+        });
+        let (files, found) = checked.ok()??;
         (summary_of(files.below(top), top) == result.summary).then_some((files, found))
     }
 }
