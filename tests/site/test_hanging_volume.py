@@ -41,7 +41,8 @@ def test_other_volume_serves_jobs_and_files_meanwhile(tmp_path):
             os.chown(path, UID, UID)
             site.admin("volume", "set", name, "--path", path, "--mount", path, "--rw")
         (site.root / "disk/reads").write_text("ACGT\n")
-        script = f"until [ -e {site.root}/disk/go ]; do sleep 0.1; done; echo late >out"
+        script = f"until [ -e {site.root}/disk/go ]; do sleep 0.1; done\n"
+        script += "echo late >out; touch -d @1000000000 out"
         stuck = study.submit("-v", "disk", "--keep=out", "--keep-on=nas/study", "--wrap", script)
         wait_until(lambda: site.job(stuck)["state"] not in ("pending", "starting"), "it has begun")
         assert site.job(stuck)["state"] == "running", site.job(stuck)["message"]
@@ -66,3 +67,4 @@ def test_other_volume_serves_jobs_and_files_meanwhile(tmp_path):
         server.send_signal(signal.SIGCONT)
         study.goctl("wait", stuck)
         assert (mount / f"study/{stuck}/out").read_text() == "late\n"
+        assert (mount / f"study/{stuck}/out").stat().st_mtime == 1_000_000_000

@@ -174,6 +174,26 @@ def test_download_verifies_the_bytes(study):
     assert f"rerun --missing {job}" in study.goctl("wait", job, "--download=bam", code=125).stderr
 
 
+def test_consumer_reads_a_file_that_was_touched_since(study):
+    job, folder = produce(study, LARGE)
+    file = folder / "bam/a.bam"
+    taking = [f"--results-of={job}:bam", "--wrap", "grep -c 1299999 bam/a.bam"]
+    file.chmod(0o444)
+    assert study.run(*taking).stdout == "1\n"
+    times = file.stat()
+    file.write_text(NUMBERS.replace("1299998", "1299999"))
+    os.utime(file, ns=(times.st_atime_ns, times.st_mtime_ns))
+    assert "bam/a.bam was changed" in study.run(*taking, code=125).stderr
+
+
+def test_copy_of_a_private_folder_stays_private(study):
+    _, folder = produce(study, "mkdir -p bam/closed; echo 1 | tee bam/a >bam/closed/b")
+    (folder / "bam/closed").chmod(0o700)
+    study.goctl("cp", f"data:study/{folder.name}/bam", "copy")
+    modes = [(study.folder / "copy" / name).stat().st_mode & 0o777 for name in ("a", "closed/b")]
+    assert modes == [0o644, 0o600]
+
+
 def test_consumer_fails_if_its_input_changes_meanwhile(study):
     job, folder = produce(study, LARGE)
     script = "echo up; until grep -q new bam/b.txt; do sleep 0.05; done"

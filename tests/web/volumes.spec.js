@@ -181,14 +181,16 @@ test("small files are sent together, and replace none that appears meanwhile @sh
 
   await page.reload();
   const appear = (route) => {
-    write(volume.dir, { b: "of a colleague" });
+    write(volume.dir, { b: "of a colleague", d: "old" });
     return route.continue();
   };
   await routeNext(page, CONTENT, appear);
-  await choose(page, write(laptop, { a: "1", b: "2", c: "3" }));
+  await choose(page, write(laptop, { a: "1", b: "2", c: "3", d: "4" }));
   await button(page, "Skip").click();
-  await expect(outcome(page)).toHaveText("Uploaded 2 files. Skipped: b.");
-  expect([..."abc"].map((name) => fs.readFileSync(`${volume.dir}/${name}`, "utf8"))).toEqual(["1", "of a colleague", "3"]);
+  await expect(page.getByRole("alert")).toContainText("of the same name: d");
+  await button(page, "Replace").click();
+  await expect(outcome(page)).toHaveText("Uploaded 3 files. Skipped: b.");
+  expect([..."abcd"].map((name) => fs.readFileSync(`${volume.dir}/${name}`, "utf8"))).toEqual(["1", "of a colleague", "3", "4"]);
 });
 
 test("errors name the file, the cause and the remedy", async ({ page, user, volume, laptop, expectedErrors }) => {

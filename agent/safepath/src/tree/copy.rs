@@ -551,7 +551,7 @@ impl<'a> Target<'a> {
             attributes::inherit(file, replaced, self.dir.as_fd(), self.name);
         }
         if let Some(modified) = modified {
-            let _ = file.set_modified(modified);
+            let _ = attributes::set_time(file, modified);
         }
         if options.is_durable {
             sync_file(file).map_err(failed)?;

@@ -268,6 +268,10 @@ impl Watcher {
                 .await
                 .filter(|lack| lack.prevents(is_transfer))
             {
+                // Its server hangs, and other jobs need the resources of the attempt.
+                if begin.elapsed() >= LOOK_TIMEOUT {
+                    return Err(lack.describe(name));
+                }
                 if tries >= LISTS_MAX {
                     if lack != VolumeLack::NotCompared || begin.elapsed() > START_DELAY_MAX {
                         return Err(lack.describe(name));

@@ -332,7 +332,8 @@ impl TaskFolders<'_> {
         let own = self.name(self.transfer.assignment.fencing_token);
         let new = PathBuf::from(format!(".go-new-{own}"));
         self.root.create_directories(&new, options)?;
-        self.root.rename_directory(&new, path, options)?;
+        let renamed = self.root.rename_directory(&new, path, options);
+        renamed.inspect_err(|_| drop(self.root.remove(&new)))?;
         let target = NewFolder::open(&self.root, path)?;
         let tree = source.copy(&self.keep_on.paths, &target, self.transfer, &mut syncs)?;
         let assignment = &self.transfer.assignment;

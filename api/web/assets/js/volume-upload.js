@@ -92,6 +92,7 @@ export class Upload {
     const isNew = ({ file, replaces }) => file.size < RESUMABLE_BYTES_MIN && !replaces;
     // Chromium lists the files of a folder in any order, and a node writes neighbours together.
     const small = missing.filter(isNew).toSorted((one, other) => (one.path < other.path ? -1 : 1));
+    const others = missing.filter((item) => !isNew(item));
     const sendEach = async (items) => {
       for (const item of items) {
         await this.#process(item, () => (skips && item.replaces ? this.skipped : this.#send(item)));
@@ -103,7 +104,7 @@ export class Upload {
       const batch = this.#takeBatch(small);
       if (!(await this.#sendNew(batch)) && !(await sendEach(batch))) return;
     }
-    await sendEach(missing.filter((item) => !isNew(item)));
+    await sendEach(others);
   }
 
   /** Removes the first files of a list, as many as one request takes. */

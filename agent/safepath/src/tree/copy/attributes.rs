@@ -4,10 +4,13 @@
 //! applies. Errors of later changes are ignored: file systems that map all users to one owner
 //! refuse them, and copies must work there too.
 
+use std::fs::{File, FileTimes};
+use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::time::SystemTime;
 
 use rustix::fs::{AtFlags, FileType, Mode, XattrFlags, fsetxattr, lgetxattr, statat};
-use rustix::fs::{Stat, Timespec, Timestamps, UTIME_OMIT, fchmod, fchown, fstat, getxattr};
+use rustix::fs::{Stat, Timespec, Timestamps, UTIME_NOW, fchmod, fchown, fstat, getxattr};
 use rustix::io::Errno;
 use rustix::process::Gid;
 
@@ -29,13 +32,19 @@ pub(super) fn times(source: &Stat) -> Timestamps {
     Timestamps {
         last_access: Timespec {
             tv_sec: 0,
-            tv_nsec: UTIME_OMIT,
+            tv_nsec: UTIME_NOW,
         },
         last_modification: Timespec {
             tv_sec: source.st_mtime,
             tv_nsec: source.st_mtime_nsec.try_into().unwrap_or(0),
         },
     }
+}
+
+/// Sets the time of access too, because some file systems with FUSE ignore one time alone.
+pub(super) fn set_time(file: &File, modified: SystemTime) -> io::Result<()> {
+    let times = FileTimes::new().set_accessed(SystemTime::now());
+    file.set_times(times.set_modified(modified))
 }
 
 /// Gives a new copy in `dir` the permissions of its source that the umask has removed.

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 use rustix::fs::{Mode, fstat, mkdirat, openat, symlinkat};
 use rustix::io::Errno;
 
-use super::attributes::{MODE_MASK, undo_umask};
+use super::attributes::{MODE_MASK, set_time, undo_umask};
 use super::{
     CREATE_FLAGS, CopyOptions, DIRECTORY_MODE, ENTRY_BYTES, MOUNT_CROSSING, Root, Target, error_of,
 };
@@ -115,7 +115,7 @@ impl NewFolder {
         self.create(name, |target| {
             let failed = error_of("write", target.path.bytes());
             let file = write(target, reader, mode, options)?;
-            let _ = file.set_modified(time);
+            let _ = set_time(&file, time);
             // A delayed write could change the time again.
             check_close(&file).map_err(failed)?;
             let stored = modified(&fstat(&file).map_err(failed)?);
@@ -147,7 +147,7 @@ impl NewFolder {
         let dir = File::from(self.root.dir);
         crate::as_user(&self.root.ids, || {
             if let Some(time) = time {
-                let _ = dir.set_modified(time);
+                let _ = set_time(&dir, time);
             }
             syncs.add(dir, Kind::Directory, self.path.as_os_str().as_bytes())
         })?

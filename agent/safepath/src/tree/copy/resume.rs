@@ -12,6 +12,7 @@ use checksum::SizeAndTime;
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, Stat, fstat, ftruncate, openat, statat, unlinkat};
 use tar::Header;
 
+use super::attributes::set_time;
 use super::{
     CREATE_FLAGS, CopyOptions, MOUNT_CROSSING, READ_FLAGS, Target, TemporaryName, allowed_by,
     error_of,
@@ -210,7 +211,7 @@ impl Target<'_> {
         let file = file.filter(|file| fstat(file).is_ok_and(|stat| version.matches(&stat)));
         let file = file.ok_or_else(|| self.changed())?;
         let has_one_name = fstat(&file).is_ok_and(|stat| stat.st_nlink == 1);
-        if has_one_name && modified.is_none_or(|time| file.set_modified(time).is_ok()) {
+        if has_one_name && modified.is_none_or(|time| set_time(&file, time).is_ok()) {
             // Whoever has written it may not have synced it.
             return sync_file(&file).map_err(error_of("write", self.path.bytes()));
         }

@@ -14,7 +14,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::attributes::{MODE_MASK, undo_umask_of_directory};
+use super::attributes::{MODE_MASK, set_time, undo_umask_of_directory};
 use super::{
     CREATE_FLAGS, CopyOptions, FILE_MODE, MOUNT_CROSSING, Method, Root, Target, TemporaryName,
     create_directories, error_of,
@@ -284,7 +284,7 @@ impl Root {
     pub fn set_directory_time(&self, path: &Path, modified: SystemTime) {
         let _ = self.as_user(|| {
             let dir = File::from(self.subtree(path)?.entries()?);
-            dir.set_modified(modified).map_err(PathError::Reader)
+            set_time(&dir, modified).map_err(PathError::Reader)
         });
     }
 

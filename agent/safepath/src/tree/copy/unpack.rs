@@ -12,8 +12,7 @@ use packer::NANOSECONDS_PREFIX;
 use rustix::fs::{Mode, mkdirat, symlinkat};
 use tar::{Archive, Entry, EntryType, Header};
 
-use super::attributes::MODE_MASK;
-use super::attributes::undo_umask_of_directory;
+use super::attributes::{MODE_MASK, set_time, undo_umask_of_directory};
 use super::resume::{self, Resumption};
 use super::small_files::{SMALL_FILE_BYTES_MAX, SmallFile, SmallFiles};
 use super::{
@@ -126,7 +125,7 @@ impl Root {
                 && let Ok(dir) = open_with_error(self.fd(), path, READ_DIR_FLAGS, MOUNT_CROSSING)
             {
                 // Only its owner may do that.
-                let _ = File::from(dir).set_modified(folder.modified);
+                let _ = set_time(&File::from(dir), folder.modified);
             }
         }
     }

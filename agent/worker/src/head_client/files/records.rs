@@ -292,7 +292,8 @@ impl Writer {
                 Ok(listed) => listed,
                 Err(error) => return self.inaccessible(root, dir, &error),
             };
-            if !work.is_empty() && dir.components().count() > 1 {
+            // The node has chosen the permissions of a job directory and of its `work`.
+            if work.is_empty() || dir.components().count() > 1 {
                 allowed &= allowed_by_folder(mode);
             }
             for entry in &page.entries {
