@@ -397,6 +397,17 @@ def test_first_member_in_a_folder_replaces_no_file_of_another(site):
     site.goctl("alice", "cp", site.root / "b", "data:first/tree/b", code=5)
 
 
+def wait_closed(site, volume):
+    """Health names a volume as soon as one node has closed it, and each node looks for itself."""
+
+    def is_closed_on(node):
+        return (
+            site.request("head1", "admin", "GET", f"/volumes/{volume}/files?node={node}")[0] == 409
+        )
+
+    wait_until(lambda: all(map(is_closed_on, ["docker1", "process1"])), "both nodes close it")
+
+
 def test_link_does_not_open_a_volume_for_some_users(site):
     outer = site.root / "outer"
     (outer / "inner").mkdir(parents=True)
@@ -406,6 +417,7 @@ def test_link_does_not_open_a_volume_for_some_users(site):
     site.api("admin", "PUT", "/volumes/inner", {**inner, "access": {"users": ["bob"]}})
     site.api("admin", "PUT", "/volumes/outer", {"host_path": str(outer), "mount_path": "/outer"})
     wait_until(lambda: "outer opens inner" in advice(site).get("nested_volumes", ""), "advice")
+    wait_closed(site, "outer")
     copy = ["cp", "outer:inner/secret", site.root / "secret"]
     for options in [], ["--node", "process1"]:
         assert "through a link" in site.goctl("eve", *copy, *options, code=9)
@@ -443,6 +455,7 @@ def test_second_path_does_not_open_a_private_directory(site, way):
             site.api("admin", "PUT", f"/volumes/{name}", volume)
             undo.callback(site.api, "admin", "DELETE", f"/volumes/{name}")
         wait_until(lambda: "open opens homes" in advice(site).get("nested_volumes", ""), "advice")
+        wait_closed(site, "open")
         copy = ["cp", "open:bob/secret", top / "secret"]
         assert "through a link or a mount" in site.goctl("eve", *copy, code=9)
 
