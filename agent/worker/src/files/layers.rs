@@ -31,7 +31,7 @@ pub(super) const DIRECTORY: &str = "inputs";
 /// The layers of results in one job directory. An overlay also has that and those of the uploads.
 pub(crate) const RESULT_LAYERS_MAX: usize = Overlay::DIRECTORIES_MAX - 2 - BASES_MAX;
 
-/// The entries of [`Layers::has_links`]. Beyond these, it begins anew.
+/// The entries of [`Layers::has_links`]. Beyond these, it is cleared.
 const REMEMBERED_MAX: usize = 1_024;
 
 /// The user and the group of the files of a probe: `nobody`.

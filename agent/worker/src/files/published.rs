@@ -31,7 +31,7 @@ const OVERLAPPED_ENTRIES_MIN: usize = 8;
 /// After each batch of this size, a check ends if it has found a difference.
 const OVERLAPPED_ENTRIES_MAX: usize = 1_024;
 
-/// The entries of [`VERIFIED`]. Beyond these, it begins anew.
+/// The entries of [`VERIFIED`]. Beyond these, it is cleared.
 const VERIFIED_MAX: usize = 100_000;
 
 /// The files that had their listed digest when they had this stamp.

@@ -32,7 +32,7 @@ impl Record {
         Ok(serde_json::from_slice(&fs::read(path)?)?)
     }
 
-    /// Blocks. Before its start, a task that is interrupted writes it anew.
+    /// Blocks. Before its start, a task that is interrupted writes it again.
     pub(super) fn save(&self, path: &Path, durability: Durability) -> io::Result<()> {
         let json = serde_json::to_vec(self)?;
         match durability {
